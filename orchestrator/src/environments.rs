@@ -195,7 +195,7 @@ impl Common {
         let is_new = first_start::begin(&self.data_dir, folder)?;
         let (store, vault) = self.open_files(folder, is_new).await?;
         if let Err(error) = passwords::migrate(&vault, &store).await {
-            tracing::error!(%error, "cannot encrypt the stored registry passwords; the next start tries again");
+            tracing::error!(%error, "cannot encrypt the stored passwords and tokens; the next start tries again");
         }
         let images = Arc::new(ImageStore::open(folder)?);
         let fleet = Fleet::open(store, self.ca.clone(), vault, self.address.clone(), self.control_lost_timeout).await?;

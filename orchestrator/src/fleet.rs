@@ -171,6 +171,8 @@ impl Fleet {
             images: OnceLock::new(),
             catalogs: OnceLock::new(),
         });
+        let owner = Arc::downgrade(&fleet);
+        fleet.memory.routes.decrypt_with(move |label, content| owner.upgrade()?.vault.open_bytes(label, content));
         Ok((fleet, queue))
     }
 

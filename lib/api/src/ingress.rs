@@ -151,6 +151,9 @@ pub struct IngressEnable {
     /// and so is a provider that cannot be used, each with a warning.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_dns_imported: bool,
+    /// The names of Traefik routes that have stayed disabled since an upgrade and may now become public, or `all`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub activate: Vec<String>,
 }
 
 /// The state of the ingress.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use remuda_decide::state::State;
 use remuda_decide::table::Version;
 use remuda_ingress::service::{self, Context};
-use remuda_ingress::{renewal, view};
+use remuda_ingress::{consent, renewal, view};
 
 use crate::controller::{Controller, Effect, Inputs, Step};
 
@@ -31,6 +31,7 @@ impl Controller for Proxy {
         if !state.ingress.is_enabled {
             return;
         }
+        consent::review(state, &memory.routes, now_ms);
         let routes = memory.routes.table(state);
         if step.is_due {
             renewal::maintain(state, &routes, now_ms);

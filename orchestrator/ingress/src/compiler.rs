@@ -3,27 +3,35 @@
 //! Those are the services that changed, the services that refer to them or to a changed certificate, and the services that
 //! compete with any of these for a host and path.
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, Mutex, OnceLock};
 
+use remuda_api::blob::Content;
 use remuda_api::ingress::IngressSettings;
-use remuda_decide::state::{Certificate, Service, State};
+use remuda_decide::state::{Certificate, Ingress, Service, State};
 
 use crate::certificates::Coverage;
 use crate::index::{self, Index, Key, Topic};
 use crate::table::{SETTINGS_ID, ServiceRoutes, Table};
 use crate::traefik::{self, Definitions};
-use crate::{conflicts, entry_points, foreign_names, native, rancher, streams};
+use crate::{conflicts, consent, entry_points, foreign_names, native, rancher, streams};
 
 /// Keeps the last table, with the indexes that lead to the next one.
 #[derive(Default)]
-pub struct Cache(Mutex<Compiler>);
+pub struct Cache(Mutex<Compiler>, OnceLock<Decrypt>);
+
+type Decrypt = Box<dyn Fn(&str, &Content) -> Option<Vec<u8>> + Send + Sync + RefUnwindSafe + UnwindSafe>;
 
 #[derive(Default)]
 struct Compiler {
     /// The input of `table`.
     settings: IngressSettings,
     has_host_access: bool,
+    awaiting_consent: BTreeSet<String>,
+    encrypted_definitions: Option<Content>,
+    /// The imported definitions with their values. None if those cannot be decrypted.
+    definitions: Option<Arc<BTreeMap<String, String>>>,
     services: BTreeMap<u32, Arc<Service>>,
     certificates: BTreeMap<String, Arc<Certificate>>,
     /// The services that define a Traefik name, that depend on a topic, and that claim a host and path.
@@ -37,13 +45,20 @@ struct Compiler {
 }
 
 impl Table {
-    /// Compiles every service.
+    /// Compiles every service. Routers that use an encrypted definition are disabled.
     pub fn compile(state: &State) -> Table {
         Arc::unwrap_or_clone(Cache::default().table(state))
     }
 }
 
 impl Cache {
+    /// Sets the function that decrypts the imported definitions, given a label and a cipher text. Only the first call
+    /// has an effect.
+    pub fn decrypt_with(&self, decrypt: impl Fn(&str, &Content) -> Option<Vec<u8>> + Send + Sync + 'static) {
+        let decrypt = AssertUnwindSafe(decrypt);
+        self.1.get_or_init(|| Box::new(move |label, content| (*decrypt)(label, content)));
+    }
+
     /// `state` may be older than the previous one, or a draft that is never committed.
     pub fn table(&self, state: &State) -> Arc<Table> {
         let mut compiler = self.0.lock().unwrap_or_else(|poisoned| {
@@ -53,11 +68,7 @@ impl Cache {
             self.0.clear_poison();
             compiler
         });
-        let (settings, has_host_access) = (&state.ingress.settings, state.fleet.settings.host_access);
-        let is_reset = (&compiler.settings, compiler.has_host_access) != (settings, has_host_access);
-        if is_reset {
-            *compiler = Compiler { settings: settings.clone(), has_host_access, ..Compiler::default() };
-        }
+        let is_reset = compiler.follow_settings(state, self.1.get());
         let mut stale = compiler.follow(state);
         stale.extend(is_reset.then_some(SETTINGS_ID));
         if !stale.is_empty() {
@@ -84,6 +95,31 @@ fn have_same_routes(a: &Service, b: &Service) -> bool {
 }
 
 impl Compiler {
+    /// Starts again and returns true if an input of all routes has changed.
+    fn follow_settings(&mut self, state: &State, decrypt: Option<&Decrypt>) -> bool {
+        let (ingress, has_host_access) = (&state.ingress, state.fleet.settings.host_access);
+        let (encrypted, awaiting_consent) =
+            (ingress.credentials.get(Ingress::DEFINITIONS), &ingress.disabled_routers.awaiting_consent);
+        let is_same = (&self.settings, self.has_host_access) == (&ingress.settings, has_host_access)
+            && (self.encrypted_definitions.as_ref(), &self.awaiting_consent) == (encrypted, awaiting_consent);
+        if is_same && self.definitions.is_some() {
+            return false;
+        }
+        let definitions = ingress.definitions(|label, content| decrypt?(label, content)).map(Arc::new);
+        if is_same && definitions.is_none() {
+            return false;
+        }
+        *self = Compiler {
+            settings: ingress.settings.clone(),
+            has_host_access,
+            awaiting_consent: awaiting_consent.clone(),
+            encrypted_definitions: encrypted.cloned(),
+            definitions,
+            ..Compiler::default()
+        };
+        true
+    }
+
     /// Takes over the input, and returns the services that changed or that depend on a change.
     fn follow(&mut self, state: &State) -> Vec<u32> {
         let (mut stale, mut topics) = (Vec::new(), HashSet::new());
@@ -107,7 +143,8 @@ impl Compiler {
 
     /// Compiles `stale` and all services that share an old or a new claim with one of them, directly or through others.
     fn compile(&mut self, state: &State, mut stale: Vec<u32>) -> BTreeMap<u32, ServiceRoutes> {
-        let (coverage, definitions) = (Coverage::of(state), Definitions::new(state, &self.definers));
+        let imported = self.definitions.as_deref().unwrap_or(&state.ingress.settings.definitions);
+        let (coverage, definitions) = (Coverage::of(state), Definitions::new(state, &self.definers, imported));
         let (mut compiled, mut visited) = (BTreeMap::new(), HashSet::new());
         while let Some(id) = stale.pop() {
             if compiled.contains_key(&id) {
@@ -132,6 +169,7 @@ impl Compiler {
                 routes.entries.extend(entry_points::redirects(&self.settings, owner));
                 routes.tls_hosts = self.settings.tls_domains.iter().cloned().collect();
             }
+            consent::hold(&self.awaiting_consent, &mut routes.entries);
             let listening = routes.entries.iter().filter(|entry| !entry.route.entry_points.is_empty());
             let claims = listening.flat_map(|entry| entry.route.rule.claims());
             let claims: Vec<Key> = claims.map(|claim| Topic::Claim(&claim).key()).collect();

@@ -44,6 +44,10 @@ pub struct Entry {
     pub(crate) is_confined_stream: bool,
     /// Apart from the default middlewares, it has only a redirect to HTTPS.
     pub(crate) only_redirects: bool,
+    /// The name of the route before it was split by entry point.
+    pub(crate) declared_name: String,
+    /// It is a Traefik router that uses an option that release 0.1.0 rejected.
+    pub(crate) has_newer_option: bool,
 }
 
 /// A middleware in the labels of a service that cannot be converted.
@@ -90,6 +94,8 @@ impl Entry {
     pub(crate) fn new(owner: &Service, source: Source, label: &str) -> Entry {
         let name = format!("{}@{}", owner.path(), label.replace(char::is_control, "?"));
         Entry {
+            declared_name: name.clone(),
+            has_newer_option: false,
             route: Route { upstream: name.clone(), name, ..Route::default() },
             targets: Targets::default(),
             helpers: Vec::new(),

@@ -12,6 +12,7 @@ pub mod admit;
 pub mod certificates;
 mod compiler;
 mod conflicts;
+pub mod consent;
 pub mod delivery;
 mod entry;
 mod entry_points;

@@ -18,7 +18,7 @@ use remuda_decide::state::{Node, Service, State};
 use remuda_decide::{accept, declare, revisions};
 
 use crate::table::Table;
-use crate::{acme, entry, outdated};
+use crate::{acme, consent, entry, outdated};
 
 /// Changing this variable replaces the proxies, which is how they follow an upgrade of the agents.
 const VERSION_VARIABLE: &str = "REMUDA_AGENT_VERSION";
@@ -55,6 +55,9 @@ pub fn enable(state: &mut State, settings: IngressSettings, context: Context) ->
     }
     let ingress = Arc::make_mut(&mut state.ingress);
     (ingress.is_enabled, ingress.settings) = (true, settings);
+    if !was_enabled {
+        consent::adopt(state);
+    }
     let table = Table::compile(state);
     follow(state, &table, context)?;
     Ok(table)
@@ -89,6 +92,7 @@ pub fn follow(state: &mut State, table: &Table, context: Context) -> Result<(), 
     if !state.ingress.is_enabled {
         return Ok(());
     }
+    consent::record(state, table);
     let targets = table.targets();
     if state.ingress.targets != targets {
         Arc::make_mut(&mut state.ingress).targets = targets;

@@ -5,6 +5,7 @@
 
 mod address;
 mod defaults;
+mod first_release;
 mod headers;
 mod labels;
 mod lookup;
@@ -66,7 +67,15 @@ impl<'a> Definitions<'a> {
     /// depend on to `needs`.
     pub(crate) fn compile(&self, owner: &'a Service, routes: &mut ServiceRoutes, needs: &mut Vec<Key>) {
         let ServiceRoutes { entries, warnings, borrowed, .. } = routes;
-        let mut lookup = Lookup { definitions: self, owner, needs, borrowed, warnings: Vec::new(), invalid: None };
+        let mut lookup = Lookup {
+            definitions: self,
+            owner,
+            needs,
+            borrowed,
+            warnings: Vec::new(),
+            invalid: None,
+            has_newer_option: false,
+        };
         if let Some(labels) = self.labels(owner) {
             routers(&mut lookup, &labels, entries);
             if owner.id == SETTINGS_ID {
@@ -105,6 +114,8 @@ fn routers<'a>(lookup: &mut Lookup<'_, 'a>, labels: &Labels<'a>, entries: &mut V
             let compiled = router.compile(options.clone());
             let mut entry = router.entry;
             entry.invalid_middleware = lookup.invalid.take();
+            entry.has_newer_option =
+                std::mem::take(&mut lookup.has_newer_option) || !first_release::accepts(kind, options);
             // A router on another entry point takes no request that the ingress sees.
             let is_elsewhere = entry.route.entry_points.is_empty() && entry.route.rule != Rule::Always;
             let names_guard = ["middlewares", "middlewares[0]", "tls.options"].iter().any(|key| options.has(key));

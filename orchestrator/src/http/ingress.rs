@@ -15,11 +15,12 @@ use remuda_api::names;
 use remuda_api::resource::Problem;
 use remuda_decide::revisions;
 use remuda_decide::state::{self, State};
+use remuda_decide::table::Cipher;
 use remuda_ingress::acme::{credentials, imported, lego};
 use remuda_ingress::certificates::{self, CERTIFICATES_MAX, SELF_SIGNED};
 use remuda_ingress::service::{self, Context};
 use remuda_ingress::view::View;
-use remuda_ingress::{admit, import, renewal, server_names};
+use remuda_ingress::{admit, consent, import, renewal, server_names};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -40,6 +41,8 @@ pub async fn show(
     if !caller.host_access {
         // They can contain password hashes and tokens.
         status.settings.definitions.values_mut().for_each(String::clear);
+    } else if let Some(definitions) = state.ingress.definitions(|label, content| fleet.vault.decrypt(label, content)) {
+        status.settings.definitions = definitions;
     }
     Json(status)
 }
@@ -72,8 +75,11 @@ pub async fn enable(
             state.certificates.insert(SELF_SIGNED.into(), Arc::new(made));
         }
         let context = Context { api_address: &owner.address, now_ms };
+        consent::activate(state, &request.activate, now_ms).map_err(|why| Refusal::invalid_field("activate", why))?;
+        Arc::make_mut(&mut state.ingress).decrypt_definitions(&owner.vault);
         let table = service::enable(state, request.settings, context).map_err(Refusal::invalid)?;
         let mut status = View::new(state, &table, &owner.vault, now_ms).status();
+        Arc::make_mut(&mut state.ingress).encrypt_definitions(&owner.vault);
         status.warnings.extend(pruned.into_iter().flatten());
         Ok::<_, Refusal>(status)
     };

@@ -74,7 +74,7 @@ pub use former_name::FormerName;
 pub use health::Asked;
 pub use health::{Checkers, Recreation};
 pub use history::{History, Past};
-pub use ingress::{AcmeOrder, Certificate, Ingress};
+pub use ingress::{AcmeOrder, Certificate, DisabledRouters, Ingress};
 pub use live::{Copies, Live, Vote};
 pub use login::{Logins, Parent, Provider, Session, User};
 pub use names::replica_name;

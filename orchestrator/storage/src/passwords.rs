@@ -34,14 +34,17 @@ pub fn unreadable<'a>(vault: &Vault, state: &'a State) -> Vec<&'a str> {
     unreadable.map(|registry| registry.address.as_str()).collect()
 }
 
-/// Encrypts the passwords that release 0.1.0 stored as plain text.
+/// Encrypts what earlier releases stored as plain text: registry passwords and imported Traefik definitions.
 pub async fn migrate(vault: &Vault, store: &RedbStore) -> Result<(), StoreError> {
     let mut loaded = store.load().await?;
-    loaded.records.retain(|(key, _)| key.starts_with("registry/"));
+    loaded.records.retain(|(key, _)| key.starts_with("registry/") || key.starts_with("ingress"));
     let old = persist::read(loaded)?;
     let mut new = old.clone();
     for registry in new.registries.values_mut().filter(|registry| !registry.password.is_empty()) {
         *registry = Arc::new(encrypted(vault, Registry::clone(registry)));
+    }
+    if !new.ingress.settings.definitions.is_empty() {
+        Arc::make_mut(&mut new.ingress).encrypt_definitions(vault);
     }
     let writes: Vec<Write> = persist::writes(&old, &new)?;
     // An ordinary commit would leave the plain text in the file's free pages.
@@ -60,6 +63,26 @@ mod tests {
     use super::*;
 
     const PASSWORD: &str = "plain?>~password";
+
+    #[tokio::test]
+    async fn plain_traefik_definitions_are_encrypted_and_leave_no_trace_in_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, vault) = (dir.path().join("state.redb"), Vault::of(&[7; 32]));
+        let (store, mut old) = (RedbStore::open(&path).unwrap(), State::default());
+        let key = "http.middlewares.token.headers.customRequestHeaders.X-Token";
+        Arc::make_mut(&mut old.ingress).settings.definitions.insert(key.into(), PASSWORD.into());
+        store.commit(0, persist::writes(&State::default(), &old).unwrap()).await.unwrap();
+        let has_plain_text = || std::fs::read(&path).unwrap().windows(PASSWORD.len()).any(|w| w == PASSWORD.as_bytes());
+        assert!(has_plain_text());
+
+        migrate(&vault, &store).await.unwrap();
+        let migrated = store.load().await.unwrap();
+        assert!(!has_plain_text());
+        migrate(&vault, &store).await.unwrap();
+        assert_eq!(store.load().await.unwrap(), migrated);
+        let ingress = persist::read(migrated).unwrap().ingress;
+        assert_eq!(ingress.definitions(|label, content| vault.open_bytes(label, content)).unwrap()[key], PASSWORD);
+    }
 
     #[tokio::test]
     async fn a_plain_password_is_encrypted_and_leaves_no_trace_in_the_file() {

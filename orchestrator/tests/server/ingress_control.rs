@@ -38,6 +38,32 @@ async fn only_a_key_with_host_access_switches_the_ingress_and_nobody_edits_its_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn imported_tokens_are_stored_encrypted_and_work_after_a_restart() {
+    let mut fleet = Fleet::start().await;
+    let definitions = json!({"http.middlewares.token.headers.customRequestHeaders.X-Token": "planted-token"});
+    let enable = json!({"settings": {"definitions": definitions}});
+    assert_eq!(fleet.api.send("PUT", "/v1/ingress", Some(enable.clone())).await.0, 200);
+    let labels = json!({"traefik.enable": "true", "traefik.http.routers.a.rule": "Host(`a.test`)",
+        "traefik.http.routers.a.middlewares": "token@file", "traefik.http.services.a.loadbalancer.server.port": "80"});
+    fleet.api.up("shop", json!({"web": {"image": "localhost/web", "labels": labels}})).await;
+    fleet.restart().await;
+    let status: Value = fleet.api.get("/v1/ingress").await;
+    assert_eq!(status["settings"]["definitions"], definitions);
+    assert_eq!(
+        (&status["routes"][0]["error"], &status["routes"][0]["middlewares"]),
+        (&Value::Null, &json!(["headers"]))
+    );
+
+    let changes = async || fleet.api.get::<Value>("/v1/events").await.to_string().matches("ingress-changed").count();
+    let count = changes().await;
+    assert_eq!(fleet.api.send("PUT", "/v1/ingress", Some(enable)).await.0, 200);
+    assert_eq!(changes().await, count, "the same settings are no change");
+    assert_eq!(fleet.api.send("PUT", "/v1/ingress", Some(json!({"activate": ["shop/web@a"]}))).await.0, 422);
+    let store = std::fs::read(fleet.server().ready.key_path.with_file_name("state.redb")).unwrap();
+    assert!(!String::from_utf8_lossy(&store).contains("planted-token"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_survives_a_restart_and_its_key_is_never_returned() {
     let mut fleet = Fleet::start().await;
     let made = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();

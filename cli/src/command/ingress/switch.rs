@@ -110,7 +110,8 @@ async fn enable(args: &EnableArgs, current: IngressSettings, client: &Client) ->
     let settings = settings(args, current.clone())?;
     let dns = |settings: &IngressSettings| settings.acme.as_ref().and_then(|acme| acme.dns.clone());
     let is_dns_imported = !args.traefik.from_traefik.is_empty() && dns(&settings) != dns(&current);
-    let request = IngressEnable { settings, dry_run: args.plan, is_dns_imported };
+    let request =
+        IngressEnable { settings, dry_run: args.plan, is_dns_imported, activate: args.traefik.activate.clone() };
     let status: IngressStatus =
         client.send(Method::PUT, &["ingress"], &request).await.map_err(Refusal::into_failure)?;
     let public: Vec<_> = status.routes.iter().filter(|route| route.error.is_none()).collect();

@@ -73,6 +73,7 @@ pub fn store(
             }
         }
     }
+    next.extend(old.credentials.get(Ingress::DEFINITIONS).map(|kept| (Ingress::DEFINITIONS.to_owned(), kept.clone())));
     if next != old.credentials {
         state.record(now_ms, EventKind::IngressChanged, STACK, "ACME credentials changed");
         Arc::make_mut(&mut state.ingress).credentials = next;

@@ -176,6 +176,10 @@ impl<'a> Options<'a> {
         Options(inside.map(|(key, value)| (key[prefix.len()..].to_owned(), value)).collect())
     }
 
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     pub fn first_key(&self) -> Option<&str> {
         self.0.keys().next().map(String::as_str)
     }

@@ -8,6 +8,7 @@ use remuda_api::ingress::{IngressSettings, STACK};
 use remuda_decide::ownership::{self, may_reach};
 use remuda_decide::state::{Service, State};
 
+use super::first_release;
 use super::labels::{Labels, Options};
 use crate::entry::InvalidMiddleware;
 use crate::index::{Index, Key, Kind, Topic};
@@ -19,6 +20,8 @@ pub(crate) struct Definitions<'a> {
     /// Has the keys that [`super::defined`] returns.
     definers: &'a Index,
     labels: RefCell<BTreeMap<u32, Option<Rc<Labels<'a>>>>>,
+    /// The imported definitions, decrypted.
+    imported: &'a BTreeMap<String, String>,
     file: OnceCell<Rc<Labels<'a>>>,
 }
 
@@ -33,6 +36,8 @@ pub(super) struct Lookup<'r, 'a> {
     pub warnings: Vec<String>,
     /// The definition at which the last expansion of middlewares failed.
     pub invalid: Option<InvalidMiddleware>,
+    /// A definition that was found for the current router has an option that release 0.1.0 rejected.
+    pub has_newer_option: bool,
 }
 
 /// Who wrote a name. It decides where the name is looked up, and with which rights.
@@ -84,8 +89,8 @@ impl<'a> Scope<'a> {
 }
 
 impl<'a> Definitions<'a> {
-    pub(crate) fn new(state: &'a State, definers: &'a Index) -> Definitions<'a> {
-        Definitions { state, definers, labels: RefCell::default(), file: OnceCell::new() }
+    pub(crate) fn new(state: &'a State, definers: &'a Index, imported: &'a BTreeMap<String, String>) -> Self {
+        Definitions { state, definers, labels: RefCell::default(), imported, file: OnceCell::new() }
     }
 
     pub(super) fn labels(&self, service: &'a Service) -> Option<Rc<Labels<'a>>> {
@@ -96,8 +101,7 @@ impl<'a> Definitions<'a> {
     }
 
     fn file(&self) -> &Rc<Labels<'a>> {
-        let state: &'a State = self.state;
-        self.file.get_or_init(|| Rc::new(Labels::of_file(&state.ingress.settings.definitions)))
+        self.file.get_or_init(|| Rc::new(Labels::of_file(self.imported)))
     }
 }
 
@@ -167,6 +171,7 @@ impl<'a> Lookup<'_, 'a> {
             let kept = self.imported(kind, &format!("{name}@docker"));
             return kept.map(|options| Found { scope: Scope::Settings, options }).into_iter().collect();
         }
+        self.has_newer_option |= found.iter().any(|(_, options)| !first_release::accepts(kind, options));
         found.into_iter().map(|(definer, options)| Found { scope: Scope::Stack(definer), options }).collect()
     }
 

@@ -6,6 +6,7 @@ mod ingress_control {
     mod boundaries;
     mod certificates;
     mod changes;
+    mod consent;
     mod differential;
     mod edits;
     mod entry_points;

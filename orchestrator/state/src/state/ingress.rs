@@ -6,7 +6,7 @@ use remuda_api::blob::Content;
 use remuda_api::ingress::IngressSettings;
 use serde::{Deserialize, Serialize};
 
-use crate::table::{Encrypted, RestoreRule, Schema, Stored, Summary};
+use crate::table::{Cipher, Encrypted, RestoreRule, Schema, Stored, Summary};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -17,11 +17,31 @@ pub struct Ingress {
     pub targets: BTreeMap<u32, BTreeSet<u16>>,
     /// Encrypted ACME account credentials, by directory URL.
     pub accounts: BTreeMap<String, Content>,
-    /// The encrypted secrets of the ACME settings, by name.
+    /// The encrypted secrets of the ACME settings by name, and the values of the [`Ingress::DEFINITIONS`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub credentials: BTreeMap<String, Content>,
     /// The start times of recent ACME orders in Unix milliseconds, oldest first.
     pub orders_ms: Vec<u64>,
+    #[serde(skip_serializing_if = "DisabledRouters::is_unused")]
+    pub disabled_routers: DisabledRouters,
+}
+
+/// The Traefik routes that are not served, by name. An upgrade compares them with what the new release can serve.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DisabledRouters {
+    /// The product version that made this record. Releases before 0.3.0 made none.
+    pub version: String,
+    pub names: BTreeSet<String>,
+    /// Those that an upgrade would have made public. They stay disabled until a user activates them.
+    pub awaiting_consent: BTreeSet<String>,
+}
+
+impl DisabledRouters {
+    fn is_unused(&self) -> bool {
+        self.version.is_empty()
+    }
 }
 
 /// An uploaded certificate, or the certificate and order state of a host name that uses ACME.
@@ -69,7 +89,54 @@ pub struct AcmeOrder {
     pub next_check_ms: u64,
 }
 
+/// Stands for an encrypted value in the definitions. Headers, users, addresses and rules cannot contain a control
+/// character, so a server that cannot decrypt a definition disables its routers.
+const ENCRYPTED_VALUE: &str = "\u{1}encrypted";
+
 impl Ingress {
+    /// The name in [`Ingress::credentials`] of the imported Traefik definitions. No variable has this name.
+    pub const DEFINITIONS: &str = "imported Traefik definitions";
+
+    /// The imported definitions with their values. None if those cannot be decrypted.
+    pub fn definitions(
+        &self,
+        decrypt: impl FnOnce(&str, &Content) -> Option<Vec<u8>>,
+    ) -> Option<BTreeMap<String, String>> {
+        let mut definitions = self.settings.definitions.clone();
+        if definitions.values().any(|value| value == ENCRYPTED_VALUE) {
+            let json = decrypt(&Self::credential_label(Self::DEFINITIONS), self.credentials.get(Self::DEFINITIONS)?)?;
+            let mut values: BTreeMap<String, String> = serde_json::from_slice(&json).ok()?;
+            for (key, value) in definitions.iter_mut().filter(|(_, value)| *value == ENCRYPTED_VALUE) {
+                *value = values.remove(key)?;
+            }
+        }
+        Some(definitions)
+    }
+
+    /// Puts the values back into the settings, if they can be decrypted. The result must never be stored.
+    pub fn decrypt_definitions(&mut self, cipher: &dyn Cipher) {
+        if let Some(definitions) = self.definitions(|label, content| cipher.decrypt(label, content)) {
+            self.settings.definitions = definitions;
+        }
+    }
+
+    /// Moves the values of the definitions, which can be tokens, out of the settings. Unchanged values keep their cipher
+    /// text.
+    pub fn encrypt_definitions(&mut self, cipher: &dyn Cipher) {
+        self.decrypt_definitions(cipher);
+        let (definitions, label) = (&mut self.settings.definitions, Self::credential_label(Self::DEFINITIONS));
+        if definitions.is_empty() {
+            self.credentials.remove(Self::DEFINITIONS);
+        } else if definitions.values().any(|value| value != ENCRYPTED_VALUE) {
+            let json = serde_json::to_vec(definitions).expect("a map of strings can be written as JSON");
+            let stored = self.credentials.get(Self::DEFINITIONS).and_then(|stored| cipher.decrypt(&label, stored));
+            if stored.as_ref() != Some(&json) {
+                self.credentials.insert(Self::DEFINITIONS.into(), cipher.encrypt(&label, &json));
+            }
+            definitions.values_mut().for_each(|value| *value = ENCRYPTED_VALUE.into());
+        }
+    }
+
     /// Binds a cipher text to the directory URL of its ACME account.
     pub fn account_label(directory: &str) -> String {
         format!("acme-account/{directory}")
@@ -105,7 +172,10 @@ impl Stored for Ingress {
             let credentials = ingress.credentials.iter().map(|(name, content)| Encrypted {
                 label: Ingress::credential_label(name),
                 content,
-                name: Some(format!("the ACME credential `{name}`")),
+                name: Some(match name.as_str() {
+                    Ingress::DEFINITIONS => format!("the {name}"),
+                    _ => format!("the ACME credential `{name}`"),
+                }),
             });
             let accounts = ingress.accounts.iter();
             accounts
