@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use remuda_api::resource::status::FleetStatus;
 use remuda_api::rotation::{CaPhase, CaStatus, EtcdPhase};
@@ -77,10 +76,14 @@ async fn can_read(etcd: &LocalEtcd, dir: &Path) -> bool {
     let has_read = || reader.replica.map().get("default/secrets-key").is_some();
     let is_settled = async || {
         reader.abstain();
-        let _ = tokio::time::timeout(Duration::from_millis(500), reader.campaign()).await;
         has_read() || reader.error().is_some_and(|error| error.contains("cannot be decrypted"))
     };
-    eventually("an attempt to read", is_settled).await;
+    // Each renewal of the leader's lease clears the error, so it is only visible during the campaign.
+    tokio::select! {
+        biased;
+        () = eventually("an attempt to read", is_settled) => {}
+        _ = reader.campaign() => {}
+    }
     has_read()
 }
 
