@@ -85,8 +85,11 @@ pub struct CopiedFile {
 /// Response of `GET /v1/stacks/{stack}/source`.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct StoredSource {
-    /// The source of the last deployment that had one. Null if none had.
+    /// The source of the last deployment that had one. Null if none had, or if it was deleted.
     pub source: Option<StackSource>,
+    /// The caller may not read the stored files, so `source` is generated from the running stack. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_withheld: bool,
     /// The running stack as a Compose file.
     pub running: String,
     /// In the same form, the result of deploying the source. Null if that equals `running`, or if there is no source.

@@ -11,4 +11,5 @@ pub(super) mod rollout;
 pub(super) mod scaling;
 pub(super) mod service_patch;
 pub(super) mod services;
+pub(super) mod source;
 pub(super) mod stacks;

@@ -9,7 +9,7 @@ use remuda_compose::Dialect;
 use super::tasks::{self, TaskOptions};
 use crate::client::Client;
 use crate::client::connection::ConnectionArgs;
-use crate::command::deploy::{down, up};
+use crate::command::deploy::{down, source, up};
 use crate::command::image;
 use crate::command::observe::{ps, services};
 use crate::command::storage::config;
@@ -81,6 +81,9 @@ pub enum Command {
         #[command(flatten)]
         files: ComposeFiles,
     },
+    /// Show or delete the Compose files that the server stores with a stack
+    #[command(subcommand, after_help = source::EXAMPLES)]
+    Source(source::Command),
 }
 
 /// `-c`, as Swarm's commands take it.
@@ -147,6 +150,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Services { stack, options } => services::as_swarm(Some(&stack), &options, &client()?).await,
         Command::Rm(args) => remove(args, &client()?).await,
         Command::Config { files } => config::run(files.config()),
+        Command::Source(command) => source::run(command, &client()?).await,
     }
 }
 

@@ -9,6 +9,7 @@ pub mod rebalance;
 pub mod rollout;
 pub mod run;
 pub mod scale;
+pub mod source;
 pub mod start;
 mod undo_stack;
 pub mod up;

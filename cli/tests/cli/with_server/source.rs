@@ -77,6 +77,10 @@ fn a_project_is_edited_without_its_directory_and_without_its_secrets() {
     edited["project"]["files"][0]["text"] = "services:\n  web: {prots: []}\n".into();
     let error = &request(&fleet, "POST", "/plan", &edited)["errors"][0];
     assert_eq!((&error["file"], &error["line"]), (&edited["project"]["files"][0]["path"], &json!(2)));
+
+    assert_eq!(fleet.done(&["stack", "source", "show", "shop"]).out, MAIN);
+    fleet.done(&["stack", "source", "rm", "shop"]);
+    assert!(request(&fleet, "GET", "/source", &Value::Null)["source"].is_null());
 }
 
 #[test]

@@ -9,7 +9,6 @@ use remuda_access::Caller;
 use remuda_api::apply::StackApply;
 use remuda_api::resource::Problem;
 use remuda_api::resource::ui::{ComposeDraft, ComposePlan, ComposeText};
-use remuda_api::source::StoredSource;
 use remuda_decide::view;
 use remuda_status::compose;
 
@@ -28,19 +27,6 @@ pub async fn stack(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<Str
     let tag = Tag::stack(&state, &name);
     let text = computed(move || compose::of_stack(&state, &name)).await?.ok_or(missing)?;
     Ok(tag.on(ComposeText { text, index }))
-}
-
-/// Show the files that a stack was deployed from
-///
-/// The response also shows how the running stack has changed since.
-#[utoipa::path(get, path = "/v1/stacks/{stack}/source", tag = "stacks", operation_id = "show_stack_source",
-    params(("stack" = String, Path,)), responses((status = 200, body = StoredSource), (status = 404, body = Problem)))]
-pub async fn source(Extension(fleet): Extension<Arc<Fleet>>, Path(name): Path<String>) -> Result<Response, Refusal> {
-    let missing = Refusal::not_found("stack", &name);
-    let state = fleet.state();
-    let tag = Tag::stack(&state, &name);
-    let stored = computed(move || remuda_status::source::show(&state, &name, &fleet.vault)).await?;
-    Ok(tag.on(stored.ok_or(missing)?))
 }
 
 /// Show a revision of a service as a Compose file

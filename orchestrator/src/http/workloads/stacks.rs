@@ -87,22 +87,17 @@ pub async fn apply(
     known: Known,
     uri: http::Uri,
     sent: Option<Extension<remuda_docker_api::Sent>>,
-    Body(wish): Body<StackApply>,
+    Body(mut wish): Body<StackApply>,
 ) -> Result<Answer<StackApplied>, Refusal> {
     // Clients may send any other parameters, even malformed ones.
     let query = Query::lenient(&uri);
     let only = query.text("resolve").map(|_| query.all("resolve").map(str::to_owned).collect());
     let is_edit = query.text("resolve").is_some() || query.text("edit") == Some("true");
+    let warnings = Vec::from_iter(super::source::protect(&fleet, &caller, &name, &mut wish, is_edit));
     let is_from_source = is_edit && wish.source.is_some();
-    let is_edit = is_edit && !is_from_source;
-    deploy(
-        fleet,
-        caller,
-        name,
-        wish,
-        Deployment { known, only, is_edit, is_from_source, sent: sent.map(|sent| sent.0), ..Deployment::default() },
-    )
-    .await
+    let (is_edit, sent) = (is_edit && !is_from_source, sent.map(|sent| sent.0));
+    let deployment = Deployment { known, only, is_edit, is_from_source, warnings, sent, ..Deployment::default() };
+    deploy(fleet, caller, name, wish, deployment).await
 }
 
 /// What a route adds to a [`StackApply`].
@@ -167,7 +162,13 @@ pub(super) async fn deploy(
             remuda_catalog::origin::record(state, &name, origin, &wish.spec.services);
         }
         if let Some(source) = wish.source.take() {
-            remuda_status::source::store(state, &wish.spec, *source, &owner.vault);
+            remuda_status::source::store_as(
+                state,
+                &wish.spec,
+                *source,
+                &super::source::reader(&before, &caller),
+                &owner.vault,
+            );
         }
         sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
         let services = service_changes(&owner, &before, state, &wish.spec);

@@ -21,7 +21,8 @@ pub struct Stack {
     /// The catalog versions that it was installed from, oldest first. Earlier ones identify a rollback.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<CatalogOrigin>,
-    /// The Compose files of the last deployment that had any, and its result.
+    /// The Compose files of the last deployment that had any, and its result. Empty if they were deleted, so that a
+    /// restore does not bring them back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted_source: Option<Content>,
     #[serde(skip_serializing_if = "DeploymentLog::is_empty")]

@@ -148,3 +148,14 @@ async fn changes_need_the_csrf_token_and_shells_the_own_origin() {
         assert_eq!(request.header("origin", origin).send().await.unwrap().status(), expected, "{origin} {has_key}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_session_of_a_limited_key_reads_the_source_that_the_key_stored() {
+    let fleet = Fleet::start().await;
+    let ci = key(&fleet.api, json!({"name": "ci", "role": "restricted", "stacks": ["shop"]})).await;
+    let request = json!({"spec": {"name": "shop", "services": {"web": app(1)}}, "source": {"text": "# as written"}});
+    ok(&ci, "PUT", "/v1/stacks/shop", request).await;
+    let mut browser = Browser::logged_in(&fleet, &ci).await;
+    let stored: Value = browser.open("/v1/stacks/shop/source").await.json().await.unwrap();
+    assert_eq!(stored["source"]["text"], "# as written");
+}

@@ -98,6 +98,43 @@ async fn the_source_is_kept_for_those_who_may_deploy_and_shows_later_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_limited_key_reads_only_its_own_source_and_its_edits_keep_that_of_another_author() {
+    const PATH: &str = "/v1/stacks/shop/source";
+    let fleet = Fleet::start().await;
+    let (admin, limited) = (&fleet.api, json!({"name": "ci", "role": "restricted", "stacks": ["shop"]}));
+    let ci = key(admin, limited.clone()).await;
+    let shop = SHOP.replace("  web:\n", "  web:\n    image: localhost/web\n");
+    let written = format!("# hidden-comment\n{shop}x-old: {{PASSWORD: hidden-value}}\n");
+    apply(admin, &written).await;
+    let shown: Value = ci.get(PATH).await;
+    assert!(shown["is_withheld"] == true && !shown.to_string().contains("hidden"), "{shown:#}");
+    let unlimited = key(admin, json!({"name": "dev", "role": "restricted"})).await;
+    assert_eq!(unlimited.get::<Value>(PATH).await["source"]["text"], written);
+
+    apply(&ci, &shown["source"]["text"].as_str().unwrap().replace("GREETING: one", "GREETING: two")).await;
+    let planned = plan(&ci, "shop", &text(&ci, "/v1/stacks/shop/compose").await.replace(": two", ": three")).await;
+    let request = json!({"spec": planned["spec"], "source": planned["source"]});
+    ok(&ci, "PUT", "/v1/stacks/shop?edit=true", request.clone()).await;
+    let kept: Value = admin.get(PATH).await;
+    assert!(kept["source"]["text"] == written && kept["running"].to_string().contains("GREETING: three"), "{kept:#}");
+
+    let replaced = ok(&ci, "PUT", "/v1/stacks/shop", request).await;
+    assert!(replaced["warnings"].to_string().contains("another author"), "{replaced:#}");
+    assert_eq!(ci.get::<Value>(PATH).await["source"], planned["source"]);
+    assert!(admin.send("DELETE", "/v1/keys/ci", None).await.0 < 300);
+    let namesake = key(admin, limited).await;
+    assert_eq!(namesake.get::<Value>(PATH).await["is_withheld"], true);
+
+    let viewer = key(admin, json!({"name": "viewer", "role": "read-only"})).await;
+    for (api, status) in [(&viewer, 403), (&namesake, 204), (admin, 204)] {
+        assert_eq!(api.send("DELETE", PATH, None).await.0, status);
+    }
+    assert_eq!(admin.send("DELETE", "/v1/stacks/other/source", None).await.0, 404);
+    let deleted: Value = admin.get(PATH).await;
+    assert_eq!((&deleted["source"], &deleted["running"]), (&Value::Null, &kept["running"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dotenv_text_is_read_as_up_reads_it_and_its_errors_have_a_line() {
     const TEXT: &str = "services:
   web:

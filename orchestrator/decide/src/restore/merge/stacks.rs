@@ -39,6 +39,8 @@ mod tests {
         for winner in [stack(&["1", "2"], None), stack(&["1", "2"], Some("new")), stack(&["1"], Some("new"))] {
             assert_eq!(merge(&winner, &edited), winner);
         }
+        let deleted = stack(&["1"], Some(""));
+        assert_eq!(merge(&deleted, &edited), deleted);
         for winner in [stack(&["1"], None), stack(&[], None)] {
             assert_eq!(merge(&winner, &edited), edited);
         }
