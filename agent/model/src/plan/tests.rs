@@ -231,6 +231,20 @@ fn a_unit_told_to_stop_is_removed_so_that_stopped_means_nothing_is_left() {
 }
 
 #[test]
+fn a_kept_container_is_not_removed_while_it_is_stopped_for_a_copy() {
+    let (_, mut observed) = settled();
+    let mut stopping = two_hosts();
+    (stopping.containers[0].stop, stopping.containers[0].keep) = (true, true);
+    observed.units.entry("shop-web-1".into()).and_modify(|unit| unit.started_ms = 1);
+    let suspended = UnitState::Working { what: crate::observed::SUSPENDED.into() };
+    for (now, actions) in [(suspended, 0), (UnitState::Created, 1)] {
+        state(&mut observed, "shop-web-1", now);
+        let done = lines(&settle(&wanted(&stopping), &mut observed));
+        assert!(done.len() == actions && done.iter().all(|line| line.starts_with("stop shop-web-1")), "{done:?}");
+    }
+}
+
+#[test]
 fn a_unit_that_drains_is_stopped_when_its_last_flow_is_over() {
     let (_, mut observed) = settled();
     let mut stopping = two_hosts();

@@ -2,7 +2,7 @@
 
 use crate::action::{Action, Plug};
 use crate::desired::{Desired, DesiredUnit, Restart};
-use crate::observed::{Gate, Observed, Plugged, Unit, UnitState};
+use crate::observed::{Gate, Observed, Plugged, SUSPENDED, Unit, UnitState};
 
 use super::drain::{Drain, drain, drains};
 use super::restart::History;
@@ -97,6 +97,11 @@ fn step(unit: &DesiredUnit, held: Option<&Unit>, observed: &Observed, history: &
         UnitState::Running { .. } => Step::Keep,
         UnitState::Stopping { .. } => Step::Nothing,
         UnitState::Exited { .. } | UnitState::Failed { .. } if unit.keep && !is_outdated => Step::Nothing,
+        // It was stopped for a volume copy. The copy ends first, and the stop then cancels its start.
+        UnitState::Working { what } if unit.keep && !is_outdated && what == SUSPENDED => Step::Nothing,
+        UnitState::Created if unit.keep && !is_outdated && held.started_ms != 0 && held.gate != Gate::Started => {
+            Step::Stop
+        }
         // What is still being made is given up.
         _ if is_outdated || unit.stop => Step::Remove,
         UnitState::Working { .. } => Step::Nothing,

@@ -257,6 +257,8 @@ impl DockerRuntime {
                 let (signal, grace) = (signal.clone(), Duration::from_millis(*grace_ms));
                 if record.work.is_none() && record.is_running() {
                     self.shared.begin(&record.spec, WorkKind::Stopping, |job| job.stop(signal, grace));
+                } else {
+                    self.shared.table.update(name, Record::cancel_resumption);
                 }
                 Ok(())
             }

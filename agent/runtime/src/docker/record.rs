@@ -117,6 +117,11 @@ impl Record {
         self.suspended.is_some() || self.unit.as_ref().is_some_and(|unit| unit.is_waiting)
     }
 
+    /// Leaves a container stopped that a suspension has released.
+    pub(super) fn cancel_resumption(&mut self) {
+        self.suspended.take_if(|mark| !mark.is_copying);
+    }
+
     fn is_managed(&self) -> bool {
         self.spec.network_mode == "managed"
     }

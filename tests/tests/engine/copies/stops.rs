@@ -10,7 +10,7 @@ use remuda_lab::wait_for;
 use remuda_tests::engine::Options;
 
 use super::rig::{Rig, assert_fails, shell, snapshot};
-use crate::host::{LIMIT, pid_of, remove, run, script, start, until, words};
+use crate::host::{LIMIT, pid_of, remove, run, script, start, stop, until, words};
 
 const NAMES: [&str; 2] = ["db-1", "log-1"];
 
@@ -81,6 +81,16 @@ async fn stopped_containers_are_released_whatever_happens_to_the_task() -> Resul
     released(&rig.host.runtimes().await?, "db-1").await.context("after a restart of the agent")?;
     rig.cancel(&id);
     start_released(&rig, "db-1").await?;
+
+    // A user stops the container before the reconciler has started it.
+    let id = rig.assign(&while_stopped(60_000, snapshot("c", &volumes, &[], 60_000)));
+    released(&rig.runtimes, "db-1").await?;
+    stop(&rig.runtimes, "db-1", "", 0).await?;
+    rig.finish(&id).await?;
+    let unit = rig.runtimes.observe().await.remove("db-1").context("gone")?;
+    assert!(matches!(unit.state, UnitState::Exited { code: 0, .. }), "{unit:?}");
+    pid_of(&start(&rig.runtimes, "db-1").await?)?;
+    wait_for_handler(&rig, "db-1")?;
 
     // This limit passes while the container shuts down.
     let id = rig.assign(&while_stopped(1, endless()));
