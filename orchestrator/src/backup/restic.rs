@@ -5,10 +5,12 @@ use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use remuda_api::volume::target::{Repository, SERVER_REPOSITORY};
 use remuda_decide::volumes::operations::pruning::ServerTask;
 use remuda_restic::errors::{self, Cause};
@@ -24,6 +26,8 @@ const PROBE_LIMIT: Duration = Duration::from_secs(60);
 const RUN_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// The operation that waits for a deletion has a shorter limit.
 const FORGET_LIMIT: Duration = Duration::from_secs(7 * 60 * 60);
+/// How long an interrupted restic may take to remove its lock, which is one request.
+const CLEANUP_LIMIT: Duration = Duration::from_secs(10);
 /// By time, so that a server which keeps restarting does not displace the backups from before.
 const RETENTION: [&str; 4] = ["--keep-last=3", "--keep-hourly=24", "--keep-daily=7", "--keep-weekly=4"];
 
@@ -153,12 +157,11 @@ impl Restic {
     async fn run(&self, args: &[&str], input: Option<&MemoryFile>, limit: Duration) -> Result<Vec<u8>> {
         let stdout = MemoryFile::new("")?;
         let (stderr, mut command) = (MemoryFile::new("")?, tokio::process::Command::new(&self.program));
-        command.args(&self.options).args(args).env_clear().kill_on_drop(true);
+        command.args(&self.options).args(args).env_clear();
         command.envs(settings::environment(&self.repository, &self.repository.location));
         command.stdin(input.map(|file| File::open(file.path())).transpose()?.map_or_else(Stdio::null, Stdio::from));
-        let mut child =
-            command.stdout(stdout.0.try_clone()?).stderr(stderr.0.try_clone()?).spawn().context("start restic")?;
-        let status = tokio::time::timeout(limit, child.wait()).await.ok().transpose()?;
+        command.stdout(stdout.0.try_clone()?).stderr(stderr.0.try_clone()?);
+        let status = run_interruptibly(command, limit).await.context("run restic")?;
         if status.is_some_and(|status| status.success()) {
             return Ok(tokio::fs::read(stdout.path()).await?);
         }
@@ -174,6 +177,25 @@ impl Restic {
     }
 }
 
+/// Returns None after `limit`. Then, and if the future is dropped, the program gets SIGINT, so that restic removes its
+/// lock. Other hosts could remove that only after 30 minutes.
+async fn run_interruptibly(mut command: tokio::process::Command, limit: Duration) -> Result<Option<ExitStatus>> {
+    let mut child = command.kill_on_drop(true).spawn()?;
+    let (mut sender, receiver) = tokio::sync::oneshot::channel();
+    tokio::spawn(async move {
+        let status = tokio::select! {
+            status = tokio::time::timeout(limit, child.wait()) => status.ok(),
+            () = sender.closed() => None,
+        };
+        if let Some(pid) = child.id() {
+            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGINT);
+            let _ = tokio::time::timeout(CLEANUP_LIMIT, child.wait()).await;
+        }
+        let _ = sender.send(status);
+    });
+    Ok(receiver.await?.transpose()?)
+}
+
 /// The arguments of ssh for an SFTP location that [`location::parse`] has accepted.
 fn ssh_login(location: &str) -> String {
     let address = location.trim_start_matches("sftp:");
@@ -185,6 +207,28 @@ fn ssh_login(location: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn a_cancelled_program_can_remove_its_lock() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let lock = directory.path().join("lock");
+        let wait_for = async |exists: bool| {
+            while lock.exists() != exists {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        // A shell cannot trap a signal that its parent ignores, as a background job does.
+        let mut command = tokio::process::Command::new("env");
+        command.args(["--default-signal=INT", "sh"]);
+        command.current_dir(&directory).args(["-c", "trap 'rm lock; exit' INT; : >lock; while sleep 0.1; do :; done"]);
+        tokio::select! {
+            ended = super::run_interruptibly(command, Duration::from_secs(600)) => panic!("{ended:?}"),
+            () = wait_for(true) => {}
+        }
+        tokio::time::timeout(Duration::from_secs(60), wait_for(false)).await.expect("the lock is removed");
+    }
+
     #[test]
     fn both_forms_of_an_sftp_location_become_arguments_of_ssh() {
         let locations = ["sftp:u@nas:/a:b", "sftp://u@nas:2222//b", "sftp://u@[::1]/b", "sftp://u@[::1]:23/b"];
