@@ -77,7 +77,7 @@ kinds! {
         ContainerRecreated = "container-recreated";
         /// A container is being replaced because of `remuda restart`.
         ContainerReplaced = "container-replaced";
-        /// A container was rescheduled because its host was lost.
+        /// A container was rescheduled because its host was lost, or starts without data that is on another host.
         ContainerMoved = "container-moved";
         /// A container is being moved by `remuda rebalance`.
         ContainerRebalanced = "container-rebalanced";

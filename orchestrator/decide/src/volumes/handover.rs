@@ -9,7 +9,7 @@ use remuda_api::resource::{Availability, HostState};
 use crate::placement::place::{self, Candidate, Choice, Shortlist, Wish};
 use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State, replica_name};
-use crate::volumes::unnamed::hosts::Needs;
+use crate::volumes::unnamed::hosts::{Needs, unshared_data};
 use crate::volumes::{anonymous, copies, operations, writers};
 
 /// Requires a host with the replica's bind sources, prefers the one with its anonymous volumes, and avoids hosts with
@@ -31,8 +31,9 @@ pub(crate) fn choose_host(
         hosts.to_mut().retain(|host| abandoned.iter().all(|(id, _)| *id != host.node_id));
     }
     reopen_required_host(state, container, wish, &mut hosts);
-    let mut bind_source = None;
-    if let Some(needs) = Needs::of(state, service, container).filter(|needs| !needs.is_met_by_volume(wish)) {
+    let (needs, mut bind_source) = (Needs::of(state, service, container), None);
+    let is_without_data = needs.is_none();
+    if let Some(needs) = needs.filter(|needs| !needs.is_met_by_volume(wish)) {
         (hosts, bind_source) = (Cow::Owned(needs.candidates(wish, &hosts)?), Some(needs.location()));
     }
     let home = anonymous::home(state, service, container).and_then(|id| hosts.iter().find(|host| host.node_id == id));
@@ -76,6 +77,10 @@ pub(crate) fn choose_host(
     // A move overlaps by default, also on a volume that both hosts reach. Only `start-first` asks for that.
     let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
     stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;
+    if let Some(data) = unshared_data(state, service, container.replica(), choice.node_id).filter(|_| is_without_data) {
+        let message = format!("starts on another host, without {data}");
+        state.record(now_ms, EventKind::ContainerMoved, replica_name(&container.name), message);
+    }
     Ok(choice)
 }
 

@@ -151,6 +151,17 @@ impl<'a> Needs<'a> {
     }
 }
 
+/// Describes data of another replica that this one will not find at the same path on the host `node_id`.
+pub(crate) fn unshared_data(state: &State, service: &Service, replica: u32, node_id: u32) -> Option<String> {
+    bind_sources(service, &service.spec, replica).find_map(|(_, source)| {
+        let mut all = super::of_service(state, service, 0).flat_map(|(_, data)| &data.locations);
+        let location = all.find(|at| at.source == source && at.usage == DataUsage::Current)?;
+        let is_there = location.node_id == node_id || report(state, node_id, &source).is_some_and(|at| at.has_data);
+        (!is_there && location.id != DataSource::NETWORK_ID)
+            .then(|| format!("the data in {} on {}", describe(location), location.host))
+    })
+}
+
 /// Forbids the agent to create a bind source whose data is on another host.
 pub(crate) fn require(state: &State, container: &Container, mounts: &mut [Mount]) {
     let Some(data) = state.replica_data.get(replica_name(&container.name)).filter(|_| container.pinned_node == 0)

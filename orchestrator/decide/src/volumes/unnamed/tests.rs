@@ -162,6 +162,19 @@ fn a_replica_does_not_move_into_the_directory_of_another_one() {
 }
 
 #[test]
+fn an_added_replica_does_not_start_silently_without_the_data_of_the_first() {
+    for (id, count) in [("disk2", 1), (DataSource::NETWORK_ID, 0)] {
+        let mut state = on_h2(writer(1, PATH));
+        report_source(&mut state, 2, PATH, id, true);
+        let warnings = deploy(&mut state, &[("db", writer(2, PATH))], false);
+        settle(&mut state);
+        let is_notice = |text: &&String| text.ends_with("without the data in /srv/db (mounted at /data) on h2");
+        assert_eq!(warnings.iter().filter(is_notice).count(), count, "{warnings:?}");
+        assert_eq!(state.events.iter().map(|event| &event.message).filter(is_notice).count(), count);
+    }
+}
+
+#[test]
 fn empty_disposable_and_global_data_is_not_recorded() {
     let service_labels = [(DISPOSABLE_LABEL.to_owned(), "/cache, /data/".to_owned())].into();
     let disposable = ServiceSpec { service_labels, ..writer(1, PATH) };
