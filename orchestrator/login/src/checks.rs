@@ -39,7 +39,18 @@ pub fn plan(state: &State, environments: &[Arc<State>], provider: &str, now_ms: 
     all.filter(|check| is_due(check) || check.user.encrypted_token.is_some()).partition(is_due)
 }
 
+/// Whether this server was restored and no host has returned to it, so that it may be a rehearsal beside the live one.
+pub fn may_be_rehearsal(environments: &[Arc<State>]) -> bool {
+    let mut restores = environments.iter().map(|state| &state.restore);
+    restores.clone().any(|restore| restore.backup_ms != 0) && restores.all(|restore| restore.last_arrival_ms == 0)
+}
+
 impl Check {
+    /// Whether the user's token is from the backup. If two servers use it, the provider may revoke it for both.
+    pub fn has_restored_token(&self, state: &State) -> bool {
+        self.user.encrypted_token.is_some() && self.user.last_login_ms < Some(state.restore.restored_ms)
+    }
+
     /// Does nothing if a login has stored a newer token.
     pub fn replace_token(&self, state: &mut State, encrypted_token: Option<Content>) {
         let user = state.logins.users.get(&self.name).filter(|user| user.encrypted_token == self.user.encrypted_token);

@@ -29,12 +29,14 @@ pub(super) async fn run(all: &Environments) {
     loop {
         let providers = all.default.state().logins.providers.clone();
         last.retain(|name, round| round.is_none() || providers.contains_key(name));
+        let may_be_rehearsal = checks::may_be_rehearsal(&all.states());
         for (name, provider) in providers.iter() {
+            let settings = (provider.clone(), may_be_rehearsal);
             let interval = provider.settings.check_interval().unwrap_or(Duration::MAX);
-            let is_due = |(began, old): &(Instant, _)| began.elapsed() >= interval || old != provider;
+            let is_due = |(began, old): &(Instant, _)| began.elapsed() >= interval || *old != settings;
             if last.get(name).is_none_or(|round| round.as_ref().is_some_and(is_due)) {
                 last.insert(name.clone(), None);
-                let (name, start) = (name.clone(), (Instant::now(), provider.clone()));
+                let (name, start) = (name.clone(), (Instant::now(), settings));
                 rounds.push(async move { (round(all, &name).await, name, start) }.boxed());
             }
         }
@@ -71,6 +73,11 @@ async fn round(all: &Environments, provider: &str) -> Option<String> {
 }
 
 async fn check(all: &Environments, provider: &str, check: &Check) -> Result<(), String> {
+    if check.has_restored_token(&all.default.state()) && checks::may_be_rehearsal(&all.states()) {
+        let why = "a restored server uses no token from its backup until a host has reconnected; if none will, the user \
+                   must log in again";
+        return Err(why.into());
+    }
     let connector = Connector::of(provider, check.provider.clone(), &all.default.vault, &all.limits);
     let (connector, own) = (connector.map_err(|error| error.message)?, check.clone());
     let store_token = |token| store(all, move |state| own.replace_token(state, Some(token))).map(drop).boxed();

@@ -60,6 +60,19 @@ async fn outages_and_a_restart_end_no_session_and_a_disabled_user_loses_all_sess
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsed_restore_does_not_use_the_tokens_of_the_live_server() {
+    let world = World::start().await;
+    let Some(oidc) = Oidc::start(&world).await else { return };
+    oidc.check_every_second(&world).await;
+    let root = log_in(&world, &oidc, "2").await;
+    assert_eq!(root.send("POST", "/v1/keys", Some(json!({"name": "ci"}))).await.0, 200);
+    let rehearsal = world.restored().await;
+    rehearsal.until_check_fails("uses no token from its backup").await;
+    oidc.browser(&world, json!({"profile": {"groups": ["dev", "platform"]}})).await;
+    until_groups(&root, json!(["dev@corp", "platform@corp"])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_and_hooks_work_only_while_their_external_creator_has_access() {
     let world = World::start().await;
     let Some(oidc) = Oidc::start(&world).await else { return };

@@ -1,11 +1,8 @@
 //! Local accounts, memberships, and the life of a session.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures::StreamExt;
-use remuda_orchestrator::backup::restore;
-use remuda_orchestrator::{ServerOptions, start};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -183,15 +180,8 @@ async fn a_restore_keeps_users_members_and_provider_secrets_but_no_session() {
     let hub = super::github::GitHub::start(&world).await;
     world.add_user("ann", "member").await;
     world.admin("PUT", "/v1/members/group/acme@hub", json!({"role": "read-only"})).await;
-    let (old, api) = (world.login("local", "ann", PASSWORD).await, &world.fleet.api);
-    let request = api.client.get(format!("{}/v1/backup", api.base)).bearer_auth(&api.key);
-    let backup = request.send().await.unwrap().bytes().await.unwrap();
-    let dir = tempfile::tempdir().unwrap();
-    restore::verify(&backup[..], None).unwrap().install(&backup[..], None, dir.path()).unwrap();
-    let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let server = start(ServerOptions { listen, ..ServerOptions::new(dir.path().to_owned(), Ipv4Addr::LOCALHOST) });
-    let server = server.await.unwrap();
-    let restored = World::of(Fleet { api: Api::new(&server), server: Some(server), dir });
+    let old = world.login("local", "ann", PASSWORD).await;
+    let restored = world.restored().await;
     assert_eq!(status(&restored.with_token(&old.key), "GET", "/v1/stacks").await, 401);
     assert_eq!(status(&restored.login("local", "ann", PASSWORD).await, "GET", "/v1/stacks").await, 200);
     assert_eq!(hub.log_in_with_browser(&restored).await["name"], "octo@hub");

@@ -1,10 +1,12 @@
 //! A server, and a record of every secret that a test has used with it.
 
 use std::io::Write;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::{Mutex, Once};
 
+use remuda_orchestrator::backup::restore;
+use remuda_orchestrator::{ServerOptions, start};
 use serde_json::{Value, json};
 
 use crate::common::{Api, Fleet};
@@ -42,6 +44,19 @@ impl World {
         let subscriber = || tracing_subscriber::fmt().with_env_filter("info,remuda=trace").with_writer(|| LogWriter);
         CAPTURE.call_once(|| tracing::subscriber::set_global_default(subscriber().finish()).unwrap());
         World { secrets: Mutex::new(vec![PASSWORD.to_owned(), fleet.api.key.clone()]), fleet }
+    }
+
+    /// Another server, restored from a backup of this one.
+    pub async fn restored(&self) -> World {
+        let api = &self.fleet.api;
+        let request = api.client.get(format!("{}/v1/backup", api.base)).bearer_auth(&api.key);
+        let backup = request.send().await.unwrap().bytes().await.unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        restore::verify(&backup[..], None).unwrap().install(&backup[..], None, dir.path()).unwrap();
+        let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let server = start(ServerOptions { listen, ..ServerOptions::new(dir.path().to_owned(), Ipv4Addr::LOCALHOST) });
+        let server = server.await.unwrap();
+        World::of(Fleet { api: Api::new(&server), server: Some(server), dir })
     }
 
     /// Remembers a secret for [`World::assert_no_leak`].
