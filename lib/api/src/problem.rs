@@ -11,7 +11,7 @@ kinds! {
         StateUnknown = "state-unknown";
         /// Critical: a restored server waits for its resync.
         ResyncPending = "resync-pending";
-        /// Warning: a restore has lost changes that were made after the backup.
+        /// Warning: a restore has lost changes that were made after the backup, or its keys are not reviewed.
         ChangesLost = "changes-lost";
         /// Warning: a server is joining, degraded or unreachable.
         ServerUnhealthy = "server-unhealthy";

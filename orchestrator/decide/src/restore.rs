@@ -1,12 +1,13 @@
 //! Resync: brings a restored store up to date from the copies of its records that hosts store.
 //!
 //! [`records`] chooses the records and their holders. After a restore ([`mark`], [`accept`]) the server waits for its
-//! hosts and [`merge()`]s what they return. [`review`] lists what is newer than the backup.
+//! hosts and [`merge()`]s what they return. [`review`] lists what is newer than the backup, and [`revocations`] revokes access again.
 
 pub mod inventory;
 mod merge;
 mod records;
 pub mod review;
+pub mod revocations;
 mod wait;
 
 use std::collections::BTreeSet;
@@ -119,6 +120,7 @@ fn begin(state: &mut State, known: Roster, hosts: BTreeSet<u32>, now_ms: u64) {
     if !restore.is_waiting {
         restore.known.generation = known.generation;
         restore.restored = restored;
+        restore.revocations.is_unreviewed = revocations::has_access(state);
     }
     for id in known.hosts.difference(&hosts) {
         restore.versions.insert(Key::Host(*id).to_string(), state.revision);

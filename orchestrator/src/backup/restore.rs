@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, ensure};
 use remuda_api::image::is_digest;
 use remuda_backup::{Contents, Entry, Manifest};
-use remuda_decide::restore::{REVISION_STEP, mark};
+use remuda_decide::persist;
+use remuda_decide::restore::{REVISION_STEP, mark, revocations};
 use remuda_decide::state::State;
 
 use super::records;
@@ -107,6 +108,7 @@ impl Verified {
         }
         write(&root.join(CA_FILE), self.ca_pem(), 0o644)?;
         write(&root.join(CA_KEY_FILE), self.text(&Entry::CaKey), 0o600)?;
+        let snapshot = data_dir::snapshots(data_dir).last().and_then(|path| verify(File::open(path).ok()?, None).ok());
         for (state, catalog) in &self.environments {
             let (id, mut state) = (state.fleet.environment_id, state.clone());
             let folder = self.folder(root, id);
@@ -119,6 +121,11 @@ impl Verified {
             std::sync::Arc::make_mut(&mut state.logins).sessions.clear();
             state.revision = state.revision.saturating_add(REVISION_STEP);
             mark(&mut state, self.manifest().created_ms, now_ms());
+            match read_replaced(&self.folder(data_dir, id), &folder) {
+                Some(replaced) => revocations::take_from(&mut state, &replaced, true, now_ms()),
+                None => (snapshot.iter().flat_map(Verified::states))
+                    .for_each(|newer| revocations::take_from(&mut state, newer, false, now_ms())),
+            }
             if state.fleet.is_default() {
                 restored.new_admin_key = self.install_admin_key(&mut state, root)?;
             }
@@ -181,6 +188,14 @@ impl Verified {
     fn text(&self, entry: &Entry) -> &str {
         self.contents.files.get(entry).and_then(|bytes| std::str::from_utf8(bytes).ok()).unwrap_or_default()
     }
+}
+
+/// The state in the folder `previous`, if its store is intact. It reads a copy, because opening a store can change it.
+fn read_replaced(previous: &Path, folder: &Path) -> Option<State> {
+    let copy = folder.join("replaced.redb");
+    let loaded = fs::copy(previous.join(STORE_FILE), &copy).ok().and_then(|_| store::redb::read(&copy).ok());
+    let _ = fs::remove_file(&copy);
+    persist::read(loaded?).ok()
 }
 
 /// Writes the catalog to `folder`, without the images that lack a file, and returns their names.

@@ -59,6 +59,10 @@ pub(super) async fn watch(environments: Arc<Environments>) {
 pub(super) async fn accept(environments: &Environments) -> anyhow::Result<()> {
     let data_dir = &environments.common().data_dir;
     let pending = data_dir.join(PENDING_KEY_FILE);
+    if !pending.exists() && is_revoked_again(environments) {
+        remuda_sys::durable::write(&pending, format!("{}\n", token::new_key().0).as_bytes(), 0o600)
+            .with_context(|| format!("cannot write {}", pending.display()))?;
+    }
     let key = match std::fs::read_to_string(&pending) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         read => read.with_context(|| format!("cannot read {}", pending.display()))?.trim().to_owned(),
@@ -75,6 +79,13 @@ pub(super) async fn accept(environments: &Environments) -> anyhow::Result<()> {
     renamed.with_context(|| format!("cannot write {}", path.display()))?;
     tracing::info!("added the administrator key `{name}`; it is in {}", path.display());
     Ok(())
+}
+
+/// Whether `admin.key` has a key of a restored backup that turned out to be revoked. Its successor is lost.
+fn is_revoked_again(environments: &Environments) -> bool {
+    let revoked = &environments.default.state().restore.revocations.keys;
+    let read = || std::fs::read_to_string(environments.common().data_dir.join(ADMIN_KEY_FILE));
+    !revoked.is_empty() && read().is_ok_and(|key| revoked.contains(&token::digest_of(key.trim())))
 }
 
 async fn store(fleet: &Arc<Fleet>, key: String) -> anyhow::Result<String> {

@@ -87,7 +87,7 @@ pub use protection::{Attempts, BackupRecord, BackupTarget, Evacuation, Pause, Re
 pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use replica_data::{DataLocation, DataUsage, ReplicaData};
-pub use restore::{AwaitCause, Awaited, Inventory, Restore, Roster};
+pub use restore::{AwaitCause, Awaited, Inventory, Restore, Revocations, Roster};
 pub use ring::Ring;
 pub use rollout::{About, Ejection, Phase, Pull, REVISIONS_MAX, Revision, Rollout, TrafficCheck};
 pub use rotation::{Authority, CA_LABEL, GossipRotation};

@@ -38,7 +38,8 @@ pub enum Command {
   remuda resync keep --all
   remuda resync keep shop-web-4 shop-web-5
 
-With --all, a server administrator also accepts the lost changes that `remuda resync status` lists.")]
+With --all, a server administrator also accepts the lost changes that `remuda resync status` lists, and the
+restored keys.")]
     Keep(Selection),
     /// Stop containers that the backup did not have, and scale their services down
     #[command(
@@ -60,7 +61,7 @@ have is removed with its last container. Anonymous volumes are abandoned, and na
     #[command(after_help = "Examples:
   remuda resync accept && remuda resync status
 
-API keys and join tokens that were revoked after the store was copied are valid again.")]
+Access that was revoked after the store was copied is revoked again when the hosts return their copies.")]
     Accept,
     /// Stop waiting for hosts that have not reconnected
     #[command(after_help = "Examples:
@@ -117,13 +118,8 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     for line in &applied.changes {
         outln!("{line}")?;
     }
-    match action {
-        ResyncAction::Accept => eprintln!(
-            "warning: API keys and join tokens that were revoked after the store was copied are valid again; check \
-             `remuda key ls`"
-        ),
-        _ if applied.changes.is_empty() => eprintln!("nothing to do: no listed container matches"),
-        _ => {}
+    if applied.changes.is_empty() {
+        eprintln!("nothing to do: no listed container matches");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use remuda_api::event::EventKind;
 
 use super::records::{Key, Record, Row};
-use crate::state::{Inventory, State};
+use crate::state::{Inventory, State, Token};
 use crate::table::Version;
 
 /// Limits the copies per table, and the size of all together. In a small fleet every host stores all of them, and must be
@@ -64,6 +64,8 @@ fn differences(state: &State) -> Vec<(&String, bool)> {
     let Some(latest) = &restore.latest else { return Vec::new() };
     let (current, latest_version) = (LazyCell::new(|| of(state)), restore.version(&Key::Inventory.to_string()));
     let is_lost = |name: &String| match latest.get(name) {
+        // Join tokens come and go. The inventory has them only for their revocations.
+        _ if name.starts_with(Token::TITLE) => false,
         _ if restore.version(&Key::Row(name.clone()).to_string()) > latest_version => false,
         Some(_) => current.get(name) == restore.restored.get(name),
         // Editing a record that should be gone does not remove it.
@@ -107,11 +109,16 @@ pub(super) fn prune(state: &mut State) {
     }
 }
 
-/// Empties the list of lost changes. Returns a line for the operator, unless it was empty.
+/// Empties the list of lost changes, and marks the restored keys as reviewed. Returns a line for the operator, unless
+/// there was nothing to accept.
 pub fn accept(state: &mut State, now_ms: u64) -> Option<String> {
-    let count = Some(lost(state).len()).filter(|count| *count > 0)?;
-    Arc::make_mut(&mut state.restore).latest = None;
-    let message = format!("lost changes that were accepted: {count}");
+    let message = match lost(state).len() {
+        0 if !super::revocations::needs_review(state) => return None,
+        0 => "the restored keys were accepted".to_owned(),
+        count => format!("lost changes that were accepted: {count}"),
+    };
+    let restore = Arc::make_mut(&mut state.restore);
+    (restore.latest, restore.revocations.is_unreviewed) = (None, false);
     state.record(now_ms, EventKind::StoreResynced, "server", message.clone());
     Some(message)
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 pub(super) use hosts::{drop_orphans, is_resolved};
 pub(super) use services::resolve_ports;
 
-use super::inventory;
 use super::records::{Key, Record, Row};
+use super::{inventory, revocations};
 use crate::persist;
 use crate::state::{Blob, Cursors, FleetRecord, Network, Restore, Ring, Roster, Stack, State, Volume};
 
@@ -63,7 +63,7 @@ pub fn merge(state: &mut State, mut offer: Offer, now_ms: u64) -> Result<bool, R
     if generation > merge.restore.newest.generation {
         merge.head(&offer);
     }
-    let (mut is_complete, mut rows) = (true, Vec::new());
+    let (mut is_complete, mut rows, mut newer) = (true, Vec::new(), None);
     offer.records.sort_by_cached_key(|(_, record)| record.key());
     for (version, record) in offer.records {
         match record {
@@ -76,7 +76,11 @@ pub fn merge(state: &mut State, mut offer: Offer, now_ms: u64) -> Result<bool, R
                 is_complete &= merge.host(version, &node, containers, generation) || node.id != offer.node_id;
             }
             Record::Inventory(latest) => {
+                let known = &mut merge.restore.revocations.generation;
+                // A store that the restore has replaced may be newer than this host.
+                let is_newest = std::mem::replace(known, generation.max(*known)) < version;
                 if merge.take(&Key::Inventory, version) {
+                    newer = is_newest.then(|| latest.clone());
                     merge.restore.latest = Some(Arc::unwrap_or_clone(latest));
                 }
             }
@@ -86,6 +90,9 @@ pub fn merge(state: &mut State, mut offer: Offer, now_ms: u64) -> Result<bool, R
     merge.rows(rows);
     let Merge { state, restore, .. } = merge;
     state.restore = Arc::new(restore);
+    if let Some(newer) = newer {
+        revocations::apply(state, &newer, now_ms);
+    }
     for blob in offer.blobs {
         state.blobs.entry(blob.id()).or_insert_with(|| Arc::new(blob));
     }

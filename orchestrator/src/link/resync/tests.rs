@@ -1,6 +1,7 @@
 //! The merge after a restore, from the copies that hosts receive to the assignments that they get afterwards.
 
 mod guards;
+mod revocations;
 mod tables;
 mod world;
 

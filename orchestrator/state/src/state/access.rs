@@ -152,8 +152,17 @@ fn yes() -> bool {
     true
 }
 
+impl Token {
+    /// The start of the name in its summary.
+    pub const TITLE: &str = "join token ";
+}
+
 impl Stored for Token {
-    const SCHEMA: Schema<Self> = Schema { prefix: "token", encrypted: None, restore: RestoreRule::Disposable };
+    const SCHEMA: Schema<Self> = Schema {
+        prefix: "token",
+        encrypted: None,
+        restore: RestoreRule::Reported(|digest, _| Summary::of(format!("{}{digest:.8}", Token::TITLE), &digest)),
+    };
 }
 
 impl Stored for ApiKey {

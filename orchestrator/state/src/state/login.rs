@@ -25,7 +25,7 @@ tables! {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct User {
-    /// An Argon2 hash in PHC string format. External users have none.
+    /// An Argon2 hash in PHC string format. External users have none. An empty one matches no password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_hash: Option<Content>,
     /// The provider's permanent ID of the account, so that a new account with the same name does not get its rights.
@@ -119,9 +119,8 @@ impl Stored for User {
             for group in user.groups.iter().filter(|_| user.password_hash.is_some()) {
                 parts.extend(Summary::of(format!("the membership of {name} in group {group}"), &()));
             }
-            parts.extend(
-                user.password_hash.iter().flat_map(|hash| Summary::of(format!("the password of {name}"), hash)),
-            );
+            let hash = user.password_hash.iter().filter(|hash| !hash.0.is_empty());
+            parts.extend(hash.flat_map(|hash| Summary::of(format!("the password of {name}"), hash)));
             parts
         }),
     };

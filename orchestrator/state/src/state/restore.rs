@@ -40,6 +40,22 @@ pub struct Restore {
     /// The newest inventory that a host has returned, until the operator accepts the differences.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest: Option<Inventory>,
+    pub revocations: Revocations,
+}
+
+/// What is known about the access that was revoked after the backup.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Revocations {
+    /// The backup has keys or other access rights, and no administrator has reviewed them.
+    pub is_unreviewed: bool,
+    /// The newest generation whose revocations are applied.
+    pub generation: u64,
+    /// They were read from the store that the restore replaced.
+    pub is_from_store: bool,
+    /// The digests of the keys without limits that were revoked again.
+    pub keys: BTreeSet<String>,
 }
 
 /// The digests of the records that a restore recovers or reports, by the names in their summaries.

@@ -63,12 +63,7 @@ pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) 
             "`remuda resync status` shows what it waits for".into(),
         );
     }
-    let lost = restore::inventory::lost(state).len();
-    if lost > 0 {
-        let fix = "`remuda resync status` lists them: make them again, or accept them with `remuda resync keep --all`";
-        let message = format!("changes after the backup that the restore has lost: {lost}");
-        findings.add(ProblemKind::ChangesLost, Warning, "", &message, fix.into());
-    }
+    check_lost_changes(state, findings);
     for server in servers.iter().filter(|server| server.state != ServerState::Healthy) {
         let (name, reason) = (&server.name, server.reason.as_deref().unwrap_or_default());
         let fix = match server.state {
@@ -87,6 +82,20 @@ pub(super) fn check(state: &State, servers: &[Server], findings: &mut Findings) 
     let is_replicated = |server: &&Server| server.store != ServerStore::Redb;
     summary.extend(leader.filter(is_replicated).map(|leader| format!("; the leader is {}", leader.name)));
     findings.conclude("servers", summary);
+}
+
+fn check_lost_changes(state: &State, findings: &mut Findings) {
+    let lost = restore::inventory::lost(state).len();
+    if lost > 0 {
+        let fix = "`remuda resync status` lists them: make them again, or accept them with `remuda resync keep --all`";
+        let message = format!("changes after the backup that the restore has lost: {lost}");
+        findings.add(ProblemKind::ChangesLost, Warning, "", &message, fix.into());
+    }
+    if restore::revocations::needs_review(state) {
+        let fix = "review `remuda key ls`, `user ls`, `member ls` and `hook ls`, then run `remuda resync keep --all`";
+        let message = "the server was restored, and access that was revoked after the backup may be valid again";
+        findings.add(ProblemKind::ChangesLost, Warning, "", message, fix.into()).part("keys");
+    }
 }
 
 /// Returns the ID of an alarm's problem.

@@ -138,6 +138,11 @@ impl File {
     }
 }
 
+/// Verifies and reads a store that no server has open.
+pub fn read(path: &Path) -> Result<Loaded, StoreError> {
+    load(&open(path)?).map_err(|error| explain(path, error))
+}
+
 /// Writes a complete store to `path`. A crash at any point leaves no file there, or the previous one.
 pub fn create(path: &Path, loaded: &Loaded) -> Result<(), StoreError> {
     let records = loaded.records.iter().map(|(key, value)| (key, value));

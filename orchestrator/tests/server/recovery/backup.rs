@@ -138,6 +138,38 @@ async fn a_restore_replaces_an_admin_key_that_was_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_key_stays_revoked_if_the_store_survives_and_otherwise_the_status_warns() {
+    let fleet = Fleet::start().await;
+    let key = post(&fleet.api, "/v1/keys", json!({"name": "ci"})).await["key"].as_str().unwrap().to_owned();
+    let backup = download(&fleet.api, "").await;
+    assert_eq!(fleet.api.send("DELETE", "/v1/keys/ci", None).await.0, 204);
+    let is_warned = async |api: &Api| api.get::<Value>("/v1/status").await.to_string().contains("valid again");
+    for (dir, status) in [(stopped(fleet).await, 401), (tempfile::tempdir().unwrap(), 200)] {
+        install(&backup, dir.path()).unwrap();
+        let server = start(options(dir.path())).await.unwrap();
+        let api = Api::new(&server);
+        assert_eq!(Api { key: key.clone(), ..api.clone() }.send("GET", "/v1/stacks", None).await.0, status);
+        assert_eq!(is_warned(&api).await, status == 200);
+        post(&api, "/v1/resync", json!({"action": "keep", "all": true})).await;
+        assert!(!is_warned(&api).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_admin_key_that_a_host_shows_as_revoked_is_replaced() {
+    let fleet = Fleet::start().await;
+    let revoke = |state: &mut remuda_decide::state::State, _| {
+        let digests = std::mem::take(&mut state.keys).keys().cloned().collect();
+        std::sync::Arc::make_mut(&mut state.restore).revocations.keys = digests;
+        Ok::<_, std::convert::Infallible>(())
+    };
+    fleet.server().environments.default.change(revoke).await.unwrap();
+    let key = || fs::read_to_string(fleet.dir.path().join("admin.key")).unwrap().trim().to_owned();
+    eventually("a new key", async || key() != fleet.api.key).await;
+    assert_eq!(Api { key: key(), ..fleet.api.clone() }.send("GET", "/v1/keys", None).await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_newer_or_inconsistent_backup_is_rejected_although_its_checksum_is_correct() {
     let fleet = populated().await;
     let contents = remuda_backup::verify(download(&fleet.api, "").await.as_slice(), None).unwrap();

@@ -41,8 +41,8 @@ impl Report {
         mut warnings: Vec<String>,
     ) -> Report {
         warnings.push(format!(
-            "API keys and join tokens that were revoked after {} are valid again, and newer ones are unknown; review \
-             `remuda key ls` in every environment",
+            "API keys that were created after {} are unknown. Revoked ones are valid again only if neither the replaced \
+             store nor a host shows their revocation; `remuda status` then warns",
             backup.created
         ));
         if let Some(name) = &restored.new_admin_key {

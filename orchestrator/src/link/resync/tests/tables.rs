@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use remuda_decide::persist::Loaded;
 use remuda_decide::restore::{self, inventory};
-use remuda_decide::state::{ApiKey, Certificate, Registry, State, User};
+use remuda_decide::state::{ApiKey, Certificate, Registry, State};
 
 use super::world::World;
 
@@ -15,7 +15,7 @@ fn upload(world: &mut World, name: &str, key: &str) {
     world.settle();
 }
 
-fn add_key(state: &mut State, name: &str, digest: &str) {
+pub fn add_key(state: &mut State, name: &str, digest: &str) {
     state.keys.insert(digest.into(), Arc::new(ApiKey { name: name.into(), created_ms: 1, host_access: false }));
 }
 
@@ -24,7 +24,7 @@ fn log_in(state: &mut State, username: &str) {
     state.registries.insert(registry.address.clone(), Arc::new(registry));
 }
 
-fn lost(world: &World) -> Vec<String> {
+pub fn lost(world: &World) -> Vec<String> {
     restore::view(&world.state).lost_changes
 }
 
@@ -64,10 +64,9 @@ fn newer_records_are_recovered_or_named_in_whichever_order_the_hosts_return() {
             assert_eq!(world.state.certificates[name], before.certificates[name], "{order:?}");
         }
         assert_eq!((&world.state.ingress, &world.state.registries), (&before.ingress, &before.registries));
-        assert_eq!(world.state.keys.keys().collect::<Vec<_>>(), ["1"], "a host cannot grant access");
+        assert!(world.state.keys.is_empty(), "a host can revoke access, but not grant it");
         let expected = [
             "API key ci was created after the backup, and is missing",
-            "API key leaked was removed after the backup, and exists again",
             "certificate old was removed after the backup, and exists again",
         ];
         assert_eq!(lost(&world), expected);
@@ -80,7 +79,6 @@ fn a_lost_change_is_listed_until_it_is_made_again_or_accepted() {
     world.restore(&backup);
     world.reconnect(&[1, 2, 3]);
     world.change(|state, _| {
-        state.keys.clear();
         add_key(state, "ci", "3");
         add_key(state, "later", "4");
     });
@@ -89,63 +87,6 @@ fn a_lost_change_is_listed_until_it_is_made_again_or_accepted() {
     assert_eq!(lost(&world).len(), 1, "a key that was created again can be removed like any other");
     assert_eq!(world.change(inventory::accept).as_deref(), Some("lost changes that were accepted: 1"));
     assert_eq!(lost(&world), [""; 0]);
-}
-
-#[test]
-fn a_host_that_joined_after_the_backup_and_returns_late_still_shows_a_lost_revocation() {
-    let mut world = World::new(1);
-    world.change(|state, _| add_key(state, "leaked", "1"));
-    let backup = world.backup();
-    let late = world.join(2);
-    world.change(|state, _| state.keys.clear());
-    world.settle();
-    world.restore(&backup);
-    world.change(|state, _| (state.nodes.remove(&1), state.live.remove(&1)));
-    assert!(!world.state.restore.is_waiting);
-    world.reconnect(&[late]);
-    assert_eq!(lost(&world), ["API key leaked was removed after the backup, and exists again"]);
-}
-
-#[test]
-fn each_right_that_a_user_has_regained_is_named() {
-    let set = |state: &mut State, is_admin, groups: &[&str]| {
-        let (password_hash, groups) = (Some(Default::default()), groups.iter().map(ToString::to_string).collect());
-        let user = User { password_hash, is_admin, groups, ..User::default() };
-        Arc::make_mut(&mut state.logins).users.insert("ann".into(), Arc::new(user));
-    };
-    let mut world = World::new(1);
-    world.change(|state, _| set(state, true, &["dev", "ops"]));
-    let backup = world.backup();
-    world.change(|state, _| set(state, false, &["dev"]));
-    world.settle();
-    world.restore(&backup);
-    world.reconnect(&[1]);
-    assert_eq!(lost(&world).len(), 2);
-    world.change(|state, _| set(state, false, &["dev", "ops"]));
-    assert_eq!(lost(&world), ["the membership of ann in group ops was removed after the backup, and exists again"]);
-}
-
-#[test]
-fn a_new_password_does_not_hide_that_its_user_was_removed_or_disabled() {
-    let set = |state: &mut State, name: &str, password: u8, is_disabled| {
-        let user =
-            User { password_hash: Some(remuda_api::blob::Content(vec![password])), is_disabled, ..User::default() };
-        Arc::make_mut(&mut state.logins).users.insert(name.into(), Arc::new(user));
-    };
-    let mut world = World::new(1);
-    world.change(|state, _| ["ann", "bob"].map(|name| set(state, name, 1, false)));
-    let backup = world.backup();
-    world.change(|state, _| (set(state, "ann", 1, true), Arc::make_mut(&mut state.logins).users.remove("bob")));
-    world.settle();
-    world.restore(&backup);
-    world.reconnect(&[1]);
-    world.change(|state, _| ["ann", "bob"].map(|name| set(state, name, 2, false)));
-    let expected = [
-        "the password of bob was removed after the backup, and exists again",
-        "user ann was changed after the backup, and has an earlier value",
-        "user bob was removed after the backup, and exists again",
-    ];
-    assert_eq!(lost(&world), expected);
 }
 
 #[test]
