@@ -8,6 +8,7 @@ mod bad_edits;
 mod data;
 mod gate;
 mod images;
+mod leaks;
 mod pre_start;
 mod rejoin;
 mod scale;
