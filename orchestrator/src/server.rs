@@ -126,7 +126,7 @@ pub struct Ready {
     pub key_path: PathBuf,
 }
 
-/// Runs the server until SIGTERM or SIGINT; prints the start message, the join line alone on its last line.
+/// Runs the server until SIGTERM or SIGINT; prints the start message. On a terminal, its last line is the join command.
 pub async fn run(mut options: ServerOptions) -> anyhow::Result<()> {
     let ready = options.ready.take();
     let Server { ready: started, environments, process } = start(options).await?;
