@@ -109,10 +109,12 @@ impl Verified {
         write(&root.join(CA_FILE), self.ca_pem(), 0o644)?;
         write(&root.join(CA_KEY_FILE), self.text(&Entry::CaKey), 0o600)?;
         let snapshot = data_dir::snapshots(data_dir).last().and_then(|path| verify(File::open(path).ok()?, None).ok());
-        for (state, catalog) in &self.environments {
-            let (id, mut state) = (state.fleet.environment_id, state.clone());
+        for (backup, catalog) in &self.environments {
+            let (id, mut state) = (backup.fleet.environment_id, backup.clone());
             let folder = self.folder(root, id);
-            self.install_secrets_key(id, &self.folder(data_dir, id), &folder)?;
+            // With several servers, the key is in etcd, and only a snapshot has it on this disk.
+            let in_snapshot = || Vault::parse(snapshot.as_ref()?.text(&Entry::SecretsKey(id)));
+            self.install_secrets_key(id, Vault::load(&self.folder(data_dir, id)).ok().or_else(in_snapshot), &folder)?;
             let missing = install_images(catalog, &self.folder(data_dir, id), &folder)?;
             let label = |name| format!("{name} (environment {})", state.fleet.environment);
             restored.missing_images.extend(missing.into_iter().map(label));
@@ -121,10 +123,10 @@ impl Verified {
             std::sync::Arc::make_mut(&mut state.logins).sessions.clear();
             state.revision = state.revision.saturating_add(REVISION_STEP);
             mark(&mut state, self.manifest().created_ms, now_ms());
-            match read_replaced(&self.folder(data_dir, id), &folder) {
-                Some(replaced) => revocations::take_from(&mut state, &replaced, true, now_ms()),
-                None => (snapshot.iter().flat_map(Verified::states))
-                    .for_each(|newer| revocations::take_from(&mut state, newer, false, now_ms())),
+            let replaced = read_replaced(&self.folder(data_dir, id), &folder);
+            let snapshots = snapshot.iter().flat_map(Verified::states).map(|newer| (newer, false));
+            for (newer, is_store) in replaced.iter().map(|newer| (newer, true)).chain(snapshots) {
+                revocations::take_from(&mut state, backup, newer, is_store, now_ms());
             }
             if state.fleet.is_default() {
                 restored.new_admin_key = self.install_admin_key(&mut state, root)?;
@@ -148,10 +150,10 @@ impl Verified {
         Ok((state, catalog))
     }
 
-    /// If `previous` has a successor of the backup's key, that one stays current, because hosts' copies of the state need it.
-    fn install_secrets_key(&self, id: u32, previous: &Path, folder: &Path) -> anyhow::Result<()> {
+    /// If `previous` is a successor of the backup's key, that one stays current, because hosts' copies of the state need it.
+    fn install_secrets_key(&self, id: u32, previous: Option<Vault>, folder: &Path) -> anyhow::Result<()> {
         let text = self.text(&Entry::SecretsKey(id));
-        let merged = Vault::parse(text).and_then(|vault| vault.merged_with(&Vault::load(previous).ok()?));
+        let merged = Vault::parse(text).and_then(|vault| vault.merged_with(&previous?));
         write(&folder.join(KEY_FILE), merged.map(|vault| vault.key_file_text()).as_deref().unwrap_or(text), 0o600)
     }
 

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use remuda_api::access::Role;
 use remuda_api::blob::Content;
 use remuda_api::event::EventKind;
+use remuda_api::rotation::ServerKey;
 
-use super::inventory;
-use crate::state::{Inventory, Member, State, User};
+use super::{Key, inventory};
+use crate::state::{Exposure, Inventory, Member, ServerRecord, State, User};
 use crate::table::{Map, RestoreRule, Stored, Summary};
 
 /// Whether the restored state has any access rights.
@@ -24,22 +25,45 @@ pub(super) fn has_access(state: &State) -> bool {
 pub fn needs_review(state: &State) -> bool {
     let (restore, known) = (&state.restore, &state.restore.revocations);
     let has_all_hosts = restore.last_arrival_ms != 0 && restore.awaited.is_empty();
-    let is_complete = (known.is_from_store || has_all_hosts) && known.generation >= restore.newest.generation;
+    let newest = restore.version(&Key::Head.to_string()).max(restore.newest.generation);
+    let is_complete =
+        (known.is_from_store || has_all_hosts) && known.generation.max(restore.known.generation) >= newest;
     known.is_unreviewed && !restore.is_waiting && !is_complete
 }
 
-/// Applies the revocations of a newer state of the same environment. `is_store` is false if it is only a later backup.
-pub fn take_from(state: &mut State, newer: &State, is_store: bool, now_ms: u64) {
-    let is_same =
-        (newer.fleet.hash_seed, newer.fleet.environment_id) == (state.fleet.hash_seed, state.fleet.environment_id);
-    // The result of restoring an older backup lacks keys that were never revoked.
-    let has_lost_keys = (newer.restore.backup_ms..newer.restore.restored_ms).contains(&state.restore.backup_ms)
-        && newer.restore.backup_ms != state.restore.backup_ms;
-    if is_same && !has_lost_keys && newer.revision >= state.restore.known.generation {
+/// Applies the revocations and the removed servers of `newer`, if that state has followed `backup`, from which `state`
+/// was restored. `is_store` is false if it is only a later backup.
+pub fn take_from(state: &mut State, backup: &State, newer: &State, is_store: bool, now_ms: u64) {
+    let identity = |state: &State| (state.fleet.hash_seed, state.fleet.environment_id);
+    if identity(newer) != identity(backup) || newer.revision < backup.revision {
+        return;
+    }
+    expose_keys(state, backup, newer);
+    // The result of another restore, such as a rehearsal, lacks keys that were never revoked.
+    if newer.restore.restored_ms == backup.restore.restored_ms && newer.revision > state.restore.revocations.generation
+    {
         apply(state, &inventory::of(newer), now_ms);
         let known = &mut Arc::make_mut(&mut state.restore).revocations;
         known.generation = known.generation.max(newer.revision);
         known.is_from_store |= is_store && !needs_review(newer) && !newer.restore.is_waiting;
+    }
+}
+
+/// The backup's keys are in use again, so the servers that were removed after it know them.
+fn expose_keys(state: &mut State, backup: &State, newer: &State) {
+    // Another restore lists all servers of its backup as removed.
+    let is_successor = newer.restore.restored_ms == backup.restore.restored_ms;
+    let is_removed = |one: &&ServerRecord| is_successor && newer.fleet.removed_servers.contains(&one.secret_digest);
+    let removed = backup.fleet.servers.iter().filter(is_removed);
+    let named = |exposure: &Exposure| ServerRecord { name: exposure.server.clone(), ..ServerRecord::default() };
+    for server in removed.cloned().chain(newer.authority.keys.exposures.iter().map(named)) {
+        if state.authority.keys.exposures.iter().all(|known| known.server != server.name) {
+            state.expose_keys(&server);
+            // A restored server has no etcd.
+            if let Some(added) = Arc::make_mut(&mut state.authority).keys.exposures.last_mut() {
+                added.keys.remove(&ServerKey::Etcd);
+            }
+        }
     }
 }
 

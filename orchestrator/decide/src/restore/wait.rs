@@ -46,7 +46,13 @@ pub fn arrive(state: &mut State, node_id: u32, generation: u64, is_merged: bool,
         state.nodes.get_mut(&node_id).into_iter().for_each(|node| Arc::make_mut(node).loss = Loss::None);
         state.live.get_mut(&node_id).into_iter().for_each(|live| live.is_lost = false);
     }
-    let awaited = &mut Arc::make_mut(&mut state.restore).awaited;
+    let restore = Arc::make_mut(&mut state.restore);
+    if generation < restore.generation {
+        // The head changes in every generation, so the host has this version even if it cannot return it.
+        let newest = restore.versions.entry(Key::Head.to_string()).or_default();
+        *newest = generation.max(*newest);
+    }
+    let awaited = &mut restore.awaited;
     match cause {
         Some(cause) => awaited.entry(node_id).or_default().cause = cause,
         None => drop(awaited.remove(&node_id)),

@@ -156,6 +156,35 @@ async fn a_revoked_key_stays_revoked_if_the_store_survives_and_otherwise_the_sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_store_of_a_rehearsal_revokes_nothing() {
+    let (fleet, standby) = (Fleet::start().await, tempfile::tempdir().unwrap());
+    install(&download(&fleet.api, "").await, standby.path()).unwrap();
+    let key = post(&fleet.api, "/v1/keys", json!({"name": "ci"})).await["key"].as_str().unwrap().to_owned();
+    install(&download(&fleet.api, "").await, standby.path()).unwrap();
+    let server = start(options(standby.path())).await.unwrap();
+    let status = Api { key, ..Api::new(&server) }.get::<Value>("/v1/status").await;
+    assert!(status.to_string().contains("valid again"), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newer_snapshot_supplies_the_rotated_key_and_the_removed_servers() {
+    let (fleet, dir) = (Fleet::start().await, tempfile::tempdir().unwrap());
+    let (backup, default) = (download(&fleet.api, "").await, &fleet.server().environments.default);
+    default.vault.adopt(&default.vault.successor());
+    let remove = |state: &mut remuda_decide::state::State, _| {
+        state.expose_keys(&remuda_decide::state::ServerRecord { name: "s2".into(), ..Default::default() });
+        Ok::<_, std::convert::Infallible>(())
+    };
+    default.change(remove).await.unwrap();
+    fs::create_dir(dir.path().join("snapshots")).unwrap();
+    fs::write(data_dir::snapshot(dir.path(), 1), download(&fleet.api, "").await).unwrap();
+    install(&backup, dir.path()).unwrap();
+    let server = start(options(dir.path())).await.unwrap();
+    assert_eq!(server.environments.default.vault.fingerprint(), default.vault.fingerprint());
+    assert!(Api::new(&server).get::<Value>("/v1/status").await.to_string().contains("keys-exposed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_admin_key_that_a_host_shows_as_revoked_is_replaced() {
     let fleet = Fleet::start().await;
     let revoke = |state: &mut remuda_decide::state::State, _| {

@@ -81,6 +81,23 @@ fn every_reduction_of_access_applies_again_and_no_extension_does() {
 }
 
 #[test]
+fn a_released_host_is_no_evidence() {
+    let mut world = World::new(1);
+    world.change(|state, _| add_key(state, "leaked", "1"));
+    let backup = world.backup();
+    world.change(|state, _| state.keys.clear());
+    world.settle();
+    let (generation, name) = (world.state.revision, world.state.nodes[&1].name.clone());
+    world.restore(&backup);
+    world.change(|state, now_ms| {
+        restore::arrive(state, 1, generation, true, now_ms);
+        restore::release(state, &name, now_ms).unwrap();
+        restore::finish(state, now_ms)
+    });
+    assert!(needs_review(&world.state));
+}
+
+#[test]
 fn without_newer_state_the_keys_need_a_review_and_a_late_host_still_revokes() {
     let mut world = World::new(1);
     world.change(|state, _| add_key(state, "leaked", "1"));
