@@ -103,7 +103,7 @@ async fn a_limited_key_reads_only_its_own_source_and_its_edits_keep_that_of_anot
     let fleet = Fleet::start().await;
     let (admin, limited) = (&fleet.api, json!({"name": "ci", "role": "restricted", "stacks": ["shop"]}));
     let ci = key(admin, limited.clone()).await;
-    let shop = SHOP.replace("  web:\n", "  web:\n    image: localhost/web\n");
+    let shop = SHOP.replace("command: [sleep, '$$1']", "image: localhost/web");
     let written = format!("# hidden-comment\n{shop}x-old: {{PASSWORD: hidden-value}}\n");
     apply(admin, &written).await;
     let shown: Value = ci.get(PATH).await;
