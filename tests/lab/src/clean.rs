@@ -11,6 +11,7 @@ use nix::mount::{MntFlags, umount2};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 /// Marks every process of a lab, in its environment: holders inherit it from their agent.
 pub(crate) const MARK: &str = "REMUDA_LAB";
@@ -42,7 +43,7 @@ pub(crate) fn down(name: &str) -> Result<()> {
     if pins.exists() {
         fs::remove_dir_all(&pins).with_context(|| format!("removing pins in {}", pins.display()))?;
     }
-    cgroups().iter().chain(&engine_cgroups(name)).for_each(|cgroup| remove_empty(cgroup));
+    remove_cgroups(name);
     // The directory above: other labs' may be in it.
     on_every_hierarchy(Path::new(CGROUP)).iter().for_each(|cgroup| drop(fs::remove_dir(cgroup)));
     let _ = Command::new("ip").args(["link", "delete", &underlay.machine_link()]).output();
@@ -51,6 +52,20 @@ pub(crate) fn down(name: &str) -> Result<()> {
     }
     remove_files(name)
 }
+
+/// A process that is exiting can no longer be found, but occupies its cgroups until it gets the CPU again.
+fn remove_cgroups(name: &str) {
+    let deadline = Instant::now() + EXIT_LIMIT;
+    loop {
+        cgroups().iter().chain(&engine_cgroups(name)).for_each(|cgroup| remove_empty(cgroup));
+        if empty_cgroups().is_empty() || Instant::now() > deadline {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+const EXIT_LIMIT: Duration = Duration::from_secs(5);
 
 /// More rounds than a supervisor that restarts things could win.
 const ROUNDS: usize = 10;
@@ -157,7 +172,9 @@ pub(crate) fn empty_cgroups() -> Vec<PathBuf> {
     let mut open = cgroups();
     while let Some(cgroup) = open.pop() {
         let below = children(&cgroup);
-        let has_processes = fs::read_to_string(cgroup.join("cgroup.procs")).is_ok_and(|pids| !pids.is_empty());
+        let pids = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
+        // An exiting process has no arguments. 0 stands for one in another PID namespace.
+        let has_processes = pids.lines().flat_map(str::parse).any(|pid| pid == 0 || !process::argv(pid).is_empty());
         if below.is_empty() && !has_processes {
             empty.push(cgroup);
         }
@@ -185,7 +202,6 @@ mod tests {
     use crate::{residue, skip, wait_until};
     use nix::mount::{MsFlags, mount};
     use std::process::Stdio;
-    use std::time::Duration;
 
     const HOST: usize = 0;
 
