@@ -101,7 +101,8 @@ fn kinds(position: usize, written: &EnvironmentRule, catalog: &Catalog<'_>, sets
     })
 }
 
-/// The limited clients of each stack get a value of their own, which only the servers that admit them have.
+/// The limited clients of each stack get a value of their own, which only the servers that admit all of them have.
+/// Keys with different limits can deploy the same stack.
 fn connect_within_limits(
     position: usize,
     clients: &Side<'_>,
@@ -109,18 +110,19 @@ fn connect_within_limits(
     catalog: &Catalog<'_>,
     sets: &mut Sets,
 ) -> String {
-    let mut limited: BTreeMap<&str, BTreeMap<&str, u32>> = BTreeMap::new();
+    let mut limited: BTreeMap<&str, BTreeMap<&str, Vec<u32>>> = BTreeMap::new();
     for (client, value) in clients {
         let mut stack = "";
         if catalog.limits.is_limited(client.id) {
             stack = client.stack;
-            limited.entry(value).or_default().insert(stack, client.id);
+            limited.entry(value).or_default().entry(stack).or_default().push(client.id);
         }
         sets.add(client, format!("from{position}:{value}@{stack}"));
     }
     for (server, value) in servers {
         let stacks = limited.get(value.as_str()).into_iter().flatten();
-        let admitted = stacks.filter(|(_, id)| catalog.limits.may_match(**id, server.id)).map(|(stack, _)| *stack);
+        let admits = |ids: &[u32]| ids.iter().all(|id| catalog.limits.may_match(*id, server.id));
+        let admitted = stacks.filter(|(_, ids)| admits(ids)).map(|(stack, _)| *stack);
         admitted.chain([""]).for_each(|stack| sets.add(server, format!("to{position}:{value}@{stack}")));
     }
     format!("from{position}/to{position}")

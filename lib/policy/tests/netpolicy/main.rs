@@ -1,5 +1,6 @@
 //! Tests of the policy crate through its public interface.
 
+mod limits;
 mod model;
 mod netpolicy_random;
 mod netpolicy_record;
