@@ -76,9 +76,7 @@ pub fn merge(state: &mut State, mut offer: Offer, now_ms: u64) -> Result<bool, R
                 is_complete &= merge.host(version, &node, containers, generation) || node.id != offer.node_id;
             }
             Record::Inventory(latest) => {
-                let known = &mut merge.restore.revocations.generation;
-                // A store that the restore has replaced may be newer than this host.
-                let is_newest = std::mem::replace(known, generation.max(*known)) < version;
+                let is_newest = revocations::note_inventory(&mut merge.restore, generation, version);
                 if merge.take(&Key::Inventory, version) {
                     newer = is_newest.then(|| latest.clone());
                     merge.restore.latest = Some(Arc::unwrap_or_clone(latest));

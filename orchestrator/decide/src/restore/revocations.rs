@@ -10,8 +10,8 @@ use remuda_api::blob::Content;
 use remuda_api::event::EventKind;
 use remuda_api::rotation::ServerKey;
 
-use super::{Key, inventory};
-use crate::state::{Exposure, Inventory, Member, ServerRecord, State, User};
+use super::{CLOCK_REVISION_MIN, Key, inventory};
+use crate::state::{Exposure, Inventory, Member, Restore, ServerRecord, State, User};
 use crate::table::{Map, RestoreRule, Stored, Summary};
 
 /// Whether the restored state has any access rights.
@@ -65,6 +65,16 @@ fn expose_keys(state: &mut State, backup: &State, newer: &State) {
             }
         }
     }
+}
+
+/// Notes the inventory of a host that has this generation. Returns whether it is newer than all evidence so far.
+pub(super) fn note_inventory(restore: &mut Restore, generation: u64, version: u64) -> bool {
+    // Only a later restore sets such a generation. Its backup may have been older, and lacked keys that were never revoked.
+    if restore.backup_ms >= CLOCK_REVISION_MIN && generation >= restore.backup_ms {
+        return false;
+    }
+    let known = &mut restore.revocations.generation;
+    std::mem::replace(known, generation.max(*known)) < version
 }
 
 /// Takes away the rights that the backup has and `newer` lacks, unless they were changed after the restore.
@@ -165,4 +175,12 @@ impl Evidence<'_> {
         }
         Some(rest)
     }
+}
+
+#[test]
+fn a_host_that_has_followed_another_restore_is_no_evidence() {
+    let backup_ms = 1_700_000_000_000;
+    let mut restore = Restore { backup_ms, ..Restore::default() };
+    assert!(!note_inventory(&mut restore, backup_ms + 9, backup_ms + 5));
+    assert_eq!([90, 80].map(|version| note_inventory(&mut restore, 100, version)), [true, false]);
 }
