@@ -1,11 +1,12 @@
-//! A replica that has had data in a bind source is never scheduled on a host that lacks that source.
+//! A replica that has had data in a bind source is never scheduled on a host that lacks that source, unless a user has
+//! asked a volume operation to leave it behind.
 
 use std::collections::BTreeSet;
 
 use remuda_api::link::DataSource;
 use remuda_api::names::replica_name;
 use remuda_decide::sidekicks;
-use remuda_decide::state::{Container, State};
+use remuda_decide::state::{Container, DataUsage, State};
 
 use crate::fleet::host::Host;
 
@@ -26,8 +27,18 @@ fn sources(state: &State, container: &Container) -> Vec<(String, String)> {
         .collect()
 }
 
+/// Whether the server shows that the data has stayed behind.
+fn is_left_behind(state: &State, replica: &str, source: &str) -> bool {
+    let locations = || state.replica_data.get(replica).into_iter().flat_map(|data| &data.locations);
+    let has = |usage| locations().any(|location| location.source == source && location.usage == usage);
+    has(DataUsage::LeftBehind) && !has(DataUsage::Current)
+}
+
 impl Binds {
     pub fn changed(&mut self, before: &State, after: &State, hosts: &[Host]) -> Result<(), String> {
+        if after.volume_operations.values().any(|one| one.is_running() && one.leave_other_data && one.is_committed()) {
+            self.with_data.retain(|(replica, source)| !is_left_behind(after, replica, source));
+        }
         for container in after.containers.values().filter(|container| container.node_id != 0) {
             let Some(host) = hosts.iter().find(|host| host.node_id == container.node_id) else { continue };
             let is_new = before.containers.get(&container.name).is_none_or(|old| old.node_id != host.node_id);
