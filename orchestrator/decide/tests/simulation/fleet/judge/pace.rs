@@ -35,7 +35,11 @@ fn count(state: &State, service: &Service) -> Result<(), String> {
     if staying != service.wanted() {
         return Err(format!("{} has {staying} containers instead of {}", service.name, service.wanted()));
     }
-    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !is_drained(state, c)).count() as u32;
+    // With `failure_action: continue`, a container keeps serving beside a successor that has failed and ended.
+    // Like a container that has finished, that takes no room.
+    let has_ended = |c: &Container| c.is_staying() && !c.is_alive() && service.rollout.failed.contains(&c.name);
+    let waits = |c: &Container| !is_drained(state, c) && !state.containers_of_replica(&c.name).any(|c| has_ended(c));
+    let superseded = all().filter(|c| c.is_wanted() && c.is_superseded && !c.is_done && waits(c)).count() as u32;
     let surge = match rollout::pace(&service.spec, service.rollout.phase).parallelism {
         0 => u32::MAX,
         parallelism => parallelism.max(rollout::pace(&service.spec, Phase::RollingBack).parallelism),
