@@ -35,17 +35,17 @@ pub fn review(state: &mut State, cache: &Cache, now_ms: u64) {
         let is_newer = is_from_first_release && (entry.has_newer_option || entry.needs_feature());
         (!was_target || is_newer).then(|| entry.declared_name.clone())
     };
-    let mut held = BTreeSet::new();
+    let mut disabled = BTreeSet::new();
     // Holding a router uncovers those that were merged into it or that it displaced.
     loop {
-        let (table, count) = (cache.table(state), held.len());
-        held.extend(routers(&table).filter(|entry| entry.standing == Standing::Active).filter_map(name_if_new));
-        if held.len() == count {
+        let (table, count) = (cache.table(state), disabled.len());
+        disabled.extend(routers(&table).filter(|entry| entry.standing == Standing::Active).filter_map(name_if_new));
+        if disabled.len() == count {
             break;
         }
-        Arc::make_mut(&mut state.ingress).disabled_routers.awaiting_consent.extend(held.iter().cloned());
+        Arc::make_mut(&mut state.ingress).disabled_routers.awaiting_consent.extend(disabled.iter().cloned());
     }
-    for name in held {
+    for name in disabled {
         state.record(
             now_ms,
             EventKind::IngressChanged,

@@ -104,8 +104,8 @@ impl<'a> Networks<'a> {
         let stored = members.iter().find(|(one, _)| one.stack == stack && one.name == name);
         let (wanted, mut targets) = (Names::of(name, spec, aliases), Vec::new());
         for one in wanted.all() {
-            let held_since = stored.filter(|(_, names)| names.all().any(|held| held == one)).map(|(own, _)| own.id);
-            let is_senior = |other: &&Service| other.stack != stack && held_since.is_none_or(|id| other.id < id);
+            let owned_since = stored.filter(|(_, names)| names.all().any(|own| own == one)).map(|(own, _)| own.id);
+            let is_senior = |other: &&Service| other.stack != stack && owned_since.is_none_or(|id| other.id < id);
             let neighbours = members.iter().filter(|(_, names)| wanted.takes(one, names)).map(|(other, _)| *other);
             let all = self.state.services.values().map(|other| &**other);
             let named = all.filter(|other| one.contains(['_', '-']) && is_full_name(other, one));
