@@ -20,7 +20,7 @@ use crate::replicas::select::{number, scoped};
 use crate::replicas::{depends, numbers, single};
 use crate::state::{Claim, Container, Decided, Service, State, Verdict, replica_name};
 use crate::volumes::operations::hold;
-use crate::volumes::unnamed::hosts::Needs;
+use crate::volumes::unnamed::siblings;
 use crate::volumes::{self, handover, seats};
 
 /// What may still be given away.
@@ -86,9 +86,7 @@ fn place_round(state: &mut State, mut pending: Vec<Arc<Container>>, now_ms: u64)
     for container in pending {
         let Some(service) = state.services.get(&container.service_id).cloned() else { continue };
         let service = service.as_made_now();
-        let is_alike = is_like_others(&container)
-            && volumes::anonymous::home(state, &service, &container).is_none()
-            && Needs::of(state, &service, &container).is_none();
+        let is_alike = is_like_others(&container) && !handover::depends_on_data(state, &service, &container);
         let outcome = match refused.get(&service.id) {
             Some(why) if is_alike => Err(why.clone()),
             _ => place_one(state, &mut room, &service, &container, now_ms),
@@ -176,6 +174,7 @@ fn place_one(
         room.shortlist.note_change(at);
     }
     handover::record_left_behind(state, service, container, node_id, now_ms);
+    siblings::record_placement(state, service, container, node_id, now_ms);
     if container.node_id != 0 {
         leave_behind(state, container, node_id, now_ms);
     }

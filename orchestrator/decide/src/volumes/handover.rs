@@ -9,7 +9,8 @@ use remuda_api::resource::{Availability, HostState};
 use crate::placement::place::{self, Candidate, Choice, Shortlist, Wish};
 use crate::replicas::leave::leave;
 use crate::state::{Container, Service, State, replica_name};
-use crate::volumes::unnamed::hosts::{Needs, unshared_data};
+use crate::volumes::unnamed::hosts::Needs;
+use crate::volumes::unnamed::siblings::SiblingData;
 use crate::volumes::{anonymous, copies, operations, writers};
 
 /// Requires a host with the replica's bind sources, prefers the one with its anonymous volumes, and avoids hosts with
@@ -31,11 +32,7 @@ pub(crate) fn choose_host(
         hosts.to_mut().retain(|host| abandoned.iter().all(|(id, _)| *id != host.node_id));
     }
     reopen_required_host(state, container, wish, &mut hosts);
-    let (needs, mut bind_source) = (Needs::of(state, service, container), None);
-    let is_without_data = needs.is_none();
-    if let Some(needs) = needs.filter(|needs| !needs.is_met_by_volume(wish)) {
-        (hosts, bind_source) = (Cow::Owned(needs.candidates(wish, &hosts)?), Some(needs.location()));
-    }
+    let bind_source = limit_to_bind_sources(state, (service, container), wish, &mut hosts)?;
     let home = anonymous::home(state, service, container).and_then(|id| hosts.iter().find(|host| host.node_id == id));
     if let Some(home) = home.and_then(|home| anonymous::as_candidate(state, wish, home)) {
         if home.state != HostState::Ready {
@@ -77,11 +74,36 @@ pub(crate) fn choose_host(
     // A move overlaps by default, also on a volume that both hosts reach. Only `start-first` asks for that.
     let is_moving = |old: &Container| writers::is_sole_writer(service) && old.is_wanted() && !old.is_superseded;
     stop_predecessor(state, container, is_moving, "release its volumes", now_ms)?;
-    if let Some(data) = unshared_data(state, service, container.replica(), choice.node_id).filter(|_| is_without_data) {
-        let message = format!("starts on another host, without {data}");
-        state.record(now_ms, EventKind::ContainerMoved, replica_name(&container.name), message);
-    }
     Ok(choice)
+}
+
+/// Whether its data can give a container other hosts, or another reason to wait, than the rest of its service.
+pub(crate) fn depends_on_data(state: &State, service: &Service, container: &Container) -> bool {
+    anonymous::home(state, service, container).is_some()
+        || Needs::of(state, service, container).is_some()
+        || SiblingData::of(state, service, container).is_some()
+}
+
+/// Removes the hosts that lack the container's bind sources. Returns where that data is, if it limits the choice.
+fn limit_to_bind_sources(
+    state: &State,
+    (service, container): (&Service, &Container),
+    requirements: &Wish,
+    hosts: &mut Cow<[Candidate]>,
+) -> Result<Option<String>, String> {
+    let mut location = None;
+    if let Some(needs) = Needs::of(state, service, container).filter(|needs| !needs.is_met_by_volume(requirements)) {
+        *hosts = Cow::Owned(needs.candidates(requirements, hosts)?);
+        location = Some(needs.location());
+    }
+    if let Some(data) = SiblingData::of(state, service, container) {
+        let allowed = data.candidates(requirements, hosts)?;
+        if allowed.len() < hosts.len() {
+            *hosts = Cow::Owned(allowed);
+            location = location.or_else(|| Some(data.location()));
+        }
+    }
+    Ok(location)
 }
 
 /// Makes a paused or drained host the only candidate, if the container belongs there and may return to it.

@@ -2,11 +2,12 @@
 //!
 //! Hosts report which of these hold data. [`learn`] stores that for each replica, outside the spec, and [`hosts`] keeps a
 //! replica with its bind sources. Data that stays behind is recorded until it is deleted or declared disposable.
-//! A global service has its own data on every host, so it has no records.
+//! [`siblings`] places a replica that has no data yet. A global service has its own data on every host, so it has no records.
 
 pub(crate) mod hosts;
 pub(crate) mod learn;
 mod records;
+pub(crate) mod siblings;
 #[cfg(test)]
 mod tests;
 

@@ -26,6 +26,9 @@ pub struct ReplicaData {
     pub removed_ms: Option<u64>,
     /// Oldest first.
     pub locations: Vec<DataLocation>,
+    /// The bind sources that the replica's host must not create, because only other replicas have data in them so far.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub required: Vec<DataLocation>,
 }
 
 /// A bind source or an anonymous volume that has held data on one host.

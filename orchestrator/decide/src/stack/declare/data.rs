@@ -13,7 +13,7 @@ use crate::placement::whole::Whole;
 use crate::replicas::{sidekicks, single};
 use crate::rollouts::rollout;
 use crate::state::{Claim, Container, Node, Phase, Service, State, replica_name};
-use crate::volumes::unnamed::hosts::{Needs, unshared_data};
+use crate::volumes::unnamed::hosts::Needs;
 use crate::volumes::{self, anonymous, copies, writers};
 
 /// `state` is `before` with `spec` declared.
@@ -29,7 +29,6 @@ pub(super) fn warnings(before: &State, state: &State, spec: &StackSpec) -> Vec<S
             lines.extend((0..=seats).flat_map(|seat| copies::warnings(state, service, seat)));
             lines.extend(of_start_first(state, service));
             lines.extend(of_bind_sources(state, service));
-            lines.extend(of_added_replicas(before, state, service));
         }
         if is_named && !before.services.contains_key(&service.id) {
             lines.extend(of_rename(state, service, spec));
@@ -87,12 +86,6 @@ fn of_bind_sources(state: &State, service: &Service) -> Vec<String> {
         ))
     };
     state.containers_of(service.id).filter_map(|container| excluded(container)).collect()
-}
-
-fn of_added_replicas(before: &State, state: &State, service: &Service) -> Option<String> {
-    before.services.get(&service.id).filter(|old| (1..service.scale).contains(&old.scale))?;
-    let data = unshared_data(state, service, service.scale, 0)?;
-    Some(format!("{}: a new replica on another host starts without {data}", service.name))
 }
 
 fn was_declared(before: &State, service: &Service, volume: &AnonymousVolume) -> bool {

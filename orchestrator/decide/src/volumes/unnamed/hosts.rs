@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remuda_api::engine::Mount;
-use remuda_api::link::{DATA_SOURCES_FEATURE, DataSource};
 use remuda_api::names::container_name;
-use remuda_api::resource::Availability;
 
-use super::records::{belongs_to, bind_sources, describe, is_also_on, is_disposable, is_gone, report};
+use super::records::{belongs_to, bind_sources, describe, has_files_of, is_disposable, is_gone, outage, report};
 use crate::placement::place::{self, Candidate, Wish};
 use crate::replicas::sidekicks;
 use crate::state::{Container, DataLocation, DataUsage, ReplicaData, Service, State, replica_name};
@@ -68,16 +66,7 @@ impl<'a> Needs<'a> {
     }
 
     fn has_same_files(&self, node_id: u32) -> bool {
-        self.all.iter().all(|(_, location)| self.has_files_of(location, node_id))
-    }
-
-    fn has_files_of(&self, location: &DataLocation, node_id: u32) -> bool {
-        if node_id == location.node_id {
-            return report(self.state, node_id, &location.source).is_none_or(|found| found.has_data);
-        }
-        // An older agent reports no sources. It rejects the container if the path is missing.
-        let may_share = || !self.state.has_feature(node_id, DATA_SOURCES_FEATURE);
-        is_also_on(self.state, location, node_id) || (location.id == DataSource::NETWORK_ID && may_share())
+        self.all.iter().all(|(_, location)| has_files_of(self.state, location, node_id))
     }
 
     /// Whether a host has files at each path, such as a copy that a user made. Those of another replica do not count.
@@ -88,7 +77,7 @@ impl<'a> Needs<'a> {
                     && (data.stack != own.stack || (data.service == own.service && data.replica != own.replica))
             };
             let mut used = self.state.replica_data.values().filter(is_rival).flat_map(|data| &data.locations);
-            self.has_files_of(location, node_id)
+            has_files_of(self.state, location, node_id)
                 || (report(self.state, node_id, &location.source).is_some_and(|found| found.has_data)
                     && !used.any(|at| {
                         (at.node_id, &at.source, at.usage) == (node_id, &location.source, DataUsage::Current)
@@ -135,12 +124,7 @@ impl<'a> Needs<'a> {
             );
         }
         let (data, DataLocation { node_id, host, .. }) = self.all[0];
-        let condition = match self.state.nodes.get(node_id) {
-            None => "left the fleet",
-            Some(_) if self.state.is_down(*node_id) => "is dead",
-            Some(node) if node.availability == Availability::Drain => "is drained",
-            Some(_) => "cannot run it",
-        };
+        let condition = outage(self.state, *node_id).unwrap_or("cannot run it");
         format!(
             "{}, which {condition}; copy the data to the same path on another host, or start without it: `remuda volume \
              abandon {}/{} {host}`",
@@ -151,18 +135,7 @@ impl<'a> Needs<'a> {
     }
 }
 
-/// Describes data of another replica that this one will not find at the same path on the host `node_id`.
-pub(crate) fn unshared_data(state: &State, service: &Service, replica: u32, node_id: u32) -> Option<String> {
-    bind_sources(service, &service.spec, replica).find_map(|(_, source)| {
-        let mut all = super::of_service(state, service, 0).flat_map(|(_, data)| &data.locations);
-        let location = all.find(|at| at.source == source && at.usage == DataUsage::Current)?;
-        let is_there = location.node_id == node_id || report(state, node_id, &source).is_some_and(|at| at.has_data);
-        (!is_there && location.id != DataSource::NETWORK_ID)
-            .then(|| format!("the data in {} on {}", describe(location), location.host))
-    })
-}
-
-/// Forbids the agent to create a bind source whose data is on another host.
+/// Forbids the agent to create a bind source whose data is on another host, or belongs to another replica.
 pub(crate) fn require(state: &State, container: &Container, mounts: &mut [Mount]) {
     let Some(data) = state.replica_data.get(replica_name(&container.name)).filter(|_| container.pinned_node == 0)
     else {
@@ -171,5 +144,6 @@ pub(crate) fn require(state: &State, container: &Container, mounts: &mut [Mount]
     for mount in mounts.iter_mut().filter(|mount| mount.kind == "bind") {
         let found = data.locations.iter().rfind(|at| at.source == mount.source && at.usage == DataUsage::Current);
         mount.must_exist |= found.is_some_and(|location| location.node_id != container.node_id);
+        mount.must_exist |= data.required.iter().any(|at| at.source == mount.source && at.node_id == container.node_id);
     }
 }

@@ -7,6 +7,7 @@ use remuda_api::link::DataSource;
 use remuda_api::names::container_name;
 
 use super::records::{belongs_to, bind_sources, has_run, is_also_on, is_disposable, report, store};
+use super::siblings;
 use crate::replicas::sidekicks;
 use crate::state::{Container, DataLocation, DataUsage, ReplicaData, Service, State, replica_name};
 use crate::volumes::anonymous;
@@ -73,7 +74,7 @@ fn inherited(state: &State) -> Vec<(String, ReplicaData)> {
     found
 }
 
-/// The record of a replica as it should be now. It has no locations if there should be none.
+/// The record of a replica as it should be now. It is empty if there should be none.
 fn updated(state: &State, services: &BTreeMap<(&str, &str), &Service>, replica: &str, now_ms: u64) -> ReplicaData {
     let mut data = state.replica_data.get(replica).map(|data| ReplicaData::clone(data)).unwrap_or_default();
     let mut users: Vec<(&Service, &Container)> = (state.containers_of_replica(replica))
@@ -109,6 +110,7 @@ fn updated(state: &State, services: &BTreeMap<(&str, &str), &Service>, replica: 
     let is_left = |location: &DataLocation| location.usage == DataUsage::LeftBehind;
     let surplus = data.locations.iter().filter(|one| is_left(one)).count().saturating_sub(LEFT_BEHIND_MAX);
     data.locations.extract_if(.., |one| is_left(one)).take(surplus).for_each(drop);
+    siblings::release(state, service.copied(), &mut data);
     data
 }
 

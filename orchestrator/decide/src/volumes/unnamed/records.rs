@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use remuda_api::engine::Mount;
 use remuda_api::event::EventKind;
-use remuda_api::link::DataSource;
+use remuda_api::link::{DATA_SOURCES_FEATURE, DataSource};
+use remuda_api::resource::Availability;
 use remuda_api::spec::ServiceSpec;
 
 use crate::replicas::templates;
@@ -72,6 +73,25 @@ pub(super) fn is_also_on(state: &State, location: &DataLocation, node_id: u32) -
     found.has_data && (found.id == location.id || has_rejoined())
 }
 
+/// Whether a container on this host would find the files of a bind source.
+pub(super) fn has_files_of(state: &State, location: &DataLocation, node_id: u32) -> bool {
+    if node_id == location.node_id {
+        return report(state, node_id, &location.source).is_none_or(|found| found.has_data);
+    }
+    // An older agent reports no sources. It rejects the container if the path is missing.
+    let may_share = || !state.has_feature(node_id, DATA_SOURCES_FEATURE);
+    is_also_on(state, location, node_id) || (location.id == DataSource::NETWORK_ID && may_share())
+}
+
+/// Why a host runs no containers, such as `is drained`.
+pub(super) fn outage(state: &State, node_id: u32) -> Option<&'static str> {
+    match state.nodes.get(&node_id) {
+        None => Some("left the fleet"),
+        Some(_) if state.is_down(node_id) => Some("is dead"),
+        Some(node) => (node.availability == Availability::Drain).then_some("is drained"),
+    }
+}
+
 /// Whether a container has run with its mounts, on a host whose reports are current.
 pub(super) fn has_run(state: &State, container: &Container) -> bool {
     let has_started = container.status.as_ref().is_some_and(|status| !status.started.is_empty());
@@ -84,7 +104,8 @@ pub(super) fn has_run(state: &State, container: &Container) -> bool {
 /// Stores a record if it has changed, or removes it if it is empty. An event names each bind source that now stays behind.
 pub(super) fn store(state: &mut State, replica: &str, data: ReplicaData, now_ms: u64) {
     let old = state.replica_data.get(replica).cloned();
-    if old.as_deref().map_or(data.locations.is_empty(), |old| *old == data) {
+    let is_empty = data.locations.is_empty() && data.required.is_empty();
+    if old.as_deref().map_or(is_empty, |old| *old == data) {
         return;
     }
     // Placement has already named the anonymous volumes.
@@ -103,7 +124,7 @@ pub(super) fn store(state: &mut State, replica: &str, data: ReplicaData, now_ms:
             state.record(now_ms, EventKind::HostProblem, location.host.clone(), message);
         }
     }
-    if data.locations.is_empty() {
+    if is_empty {
         state.replica_data.remove(replica);
     } else {
         state.replica_data.insert(replica.to_owned(), Arc::new(data));

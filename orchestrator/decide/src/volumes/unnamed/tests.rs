@@ -154,24 +154,110 @@ fn a_shared_file_system_fails_over_and_leaves_nothing_behind() {
 #[test]
 fn a_replica_does_not_move_into_the_directory_of_another_one() {
     let mut state = with_data();
+    node(&mut state, 2).availability = Availability::Pause;
+    report_source(&mut state, 1, PATH, "other", true);
     deploy(&mut state, &[("db", writer(2, PATH))], false);
     settle(&mut state);
-    let other = state.containers["s-db-2"].node_id;
-    report_source(&mut state, other, PATH, "other", true);
+    assert_eq!(state.containers["s-db-2"].node_id, 1);
+    node(&mut state, 2).availability = Availability::Active;
     assert_eq!(drain_h2(&mut state).action, DrainAction::Wait);
 }
 
+/// The host of the second replica, and whether its agent is forbidden to create the bind source.
+fn second(state: &State) -> (u32, bool) {
+    let container = state.containers_of_replica("s-db-2").find(|one| one.is_staying()).expect("a second replica");
+    let mut mounts = writer(2, PATH).engine.mounts;
+    hosts::require(state, container, &mut mounts);
+    (container.node_id, mounts[0].must_exist)
+}
+
+fn empty_starts(state: &State) -> usize {
+    let notice = "starts on another host, without the data in /srv/db (mounted at /data)";
+    state.events.iter().filter(|event| event.message.starts_with(notice)).count()
+}
+
+fn one_per_host(replicas: u32) -> ServiceSpec {
+    ServiceSpec { max_replicas_per_node: 1, ..writer(replicas, PATH) }
+}
+
+/// A second replica that cannot start beside the data of the first one on h2.
+fn scaled_up() -> State {
+    let mut state = on_h2(one_per_host(1));
+    report_source(&mut state, 2, PATH, "disk2", true);
+    deploy(&mut state, &[("db", one_per_host(2))], false);
+    settle(&mut state);
+    state
+}
+
 #[test]
-fn an_added_replica_does_not_start_silently_without_the_data_of_the_first() {
-    for (id, count) in [("disk2", 1), (DataSource::NETWORK_ID, 0)] {
-        let mut state = on_h2(writer(1, PATH));
-        report_source(&mut state, 2, PATH, id, true);
-        let warnings = deploy(&mut state, &[("db", writer(2, PATH))], false);
-        settle(&mut state);
-        let is_notice = |text: &&String| text.ends_with("without the data in /srv/db (mounted at /data) on h2");
-        assert_eq!(warnings.iter().filter(is_notice).count(), count, "{warnings:?}");
-        assert_eq!(state.events.iter().map(|event| &event.message).filter(is_notice).count(), count);
+fn an_added_replica_prefers_a_host_with_the_files_of_the_first() {
+    for (id, has_data, host) in [("disk3", false, 2), ("disk3", true, 2), ("disk2", true, 3)] {
+        let mut state = with_data();
+        report_source(&mut state, 3, PATH, id, has_data);
+        assert_eq!(deploy(&mut state, &[("db", writer(2, PATH))], false), [""; 0]);
+        step(&mut state);
+        assert_eq!((second(&state), empty_starts(&state)), ((host, true), 0), "{id}");
     }
+}
+
+#[test]
+fn an_added_replica_waits_until_its_bind_source_exists_on_another_host() {
+    let mut state = scaled_up();
+    assert_eq!(
+        state.containers["s-db-2"].pending_reason,
+        "another replica has data in /srv/db (mounted at /data) on h2, which cannot run this one; to start without the \
+         data, create /srv/db on another host, or list /data in the label io.remuda.disposable"
+    );
+    report_source(&mut state, 3, PATH, "disk3", false);
+    settle(&mut state);
+    assert_eq!((second(&state), empty_starts(&state)), ((3, true), 1));
+    report_source(&mut state, 3, PATH, "disk3", true);
+    assert_eq!((second(&state), left_behind(&state).len()), ((3, false), 0));
+}
+
+#[test]
+fn disposable_or_abandoned_data_releases_an_added_replica() {
+    let mut state = scaled_up();
+    let service_labels = [(DISPOSABLE_LABEL.to_owned(), "/data".to_owned())].into();
+    deploy(&mut state, &[("db", ServiceSpec { service_labels, ..one_per_host(2) })], false);
+    settle(&mut state);
+    assert!(matches!(second(&state), (1.., false)));
+
+    let mut state = scaled_up();
+    lose(&mut state, 2);
+    step(&mut state);
+    let reason = &state.containers["s-db-2"].pending_reason;
+    assert!(reason.contains("which is dead") && reason.ends_with("`remuda volume abandon s/db h2`"), "{reason}");
+    assert!(abandon_h2(&mut state).is_ok());
+    step(&mut state);
+    assert!(matches!(second(&state), (1 | 3, false)));
+}
+
+#[test]
+fn an_added_replica_does_not_start_on_the_mount_point_of_a_missing_disk() {
+    let mut state = with_data();
+    report_source(&mut state, 2, PATH, "mount-point", false);
+    deploy(&mut state, &[("db", writer(2, PATH))], false);
+    settle(&mut state);
+    assert!(state.containers["s-db-2"].pending_reason.contains("on h2, which no longer has it"));
+}
+
+#[test]
+fn a_replica_that_was_placed_before_the_data_existed_starts_and_fails_over() {
+    let mut state = ready_hosts(3);
+    deploy(&mut state, &[("db", one_per_host(2))], false);
+    settle(&mut state);
+    let (first, other) = (state.containers["s-db-1"].node_id, state.containers["s-db-2"].node_id);
+    report_source(&mut state, first, PATH, "disk", true);
+    assert_eq!(second(&state), (other, false));
+    deploy(&mut state, &[("db", updated(one_per_host(2), UpdateOrder::StopFirst))], false);
+    (0..2).for_each(|_| settle(&mut state));
+    let (replaced, events) = (second(&state), empty_starts(&state));
+    assert!(![0, first].contains(&replaced.0) && !replaced.1, "{replaced:?}");
+    lose(&mut state, replaced.0);
+    step(&mut state);
+    assert!(![0, first, replaced.0].contains(&second(&state).0));
+    assert_eq!((second(&state).1, empty_starts(&state)), (false, events + 1));
 }
 
 #[test]

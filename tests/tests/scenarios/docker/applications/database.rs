@@ -167,11 +167,12 @@ fn a_bind_source_keeps_its_replica_until_it_is_abandoned(site: &Site) -> Result<
     let volumes = [format!("{}/db:/data", disk.display())];
     site.up("dir", "db", json!({"volumes": volumes, "deploy": on("h2")}))?;
     site.insert("dir-db-1", "a")?;
-    site.up("dir", "db", json!({"volumes": volumes}))?;
+    site.up("dir", "db", json!({"volumes": volumes, "deploy": {"placement": {"max_replicas_per_node": 1}}}))?;
     let advice = "remuda volume abandon dir/db h2";
     wait_for("the plan of a drain names the data", LIMIT, || {
         Ok(site.stdout(&["host", "drain", "h2", "--plan", "-o", "json"])?.contains(advice).then_some(()))
     })?;
+    an_added_replica_waits_for_its_directory(site)?;
     fleet.remuda(&["down", "dir"])?;
     site.up("dir", "db", json!({"volumes": volumes}))?;
     assert_eq!(site.rows("dir-db-1")?, "a");
@@ -185,6 +186,25 @@ fn a_bind_source_keeps_its_replica_until_it_is_abandoned(site: &Site) -> Result<
     let has_moved = |one: &Value| one["stack"] == "dir" && one["host"] == "h1" && one["state"] == "running";
     fleet.wait("the replacement runs on h1", |all| all.iter().any(has_moved).then_some(()))?;
     fleet.remuda(&["down", "--detach", "dir"]).map(drop)
+}
+
+/// `dir/db` has its data in `/run/db` on h2, which takes no second replica.
+fn an_added_replica_waits_for_its_directory(site: &Site) -> Result<()> {
+    let fleet = &site.fleet;
+    fleet.remuda(&["scale", "--detach", "dir/db=2"])?;
+    let is_waiting = |one: &Value| text(one, "reason").contains("another replica has data in");
+    fleet.wait("the added replica waits", |all| all.iter().any(is_waiting).then_some(()))?;
+    // Only its engine sees a host's /run. The command fails if the directory has been created already.
+    let mkdir =
+        ["run", "--rm", "--network=none", "--volume=/run:/host", "localhost/db:1", "sh", "-c", "mkdir /host/db"];
+    site.docker("h1", &mkdir)?;
+    fleet.remuda(&["wait", "dir/db", "--timeout", "3m"])?;
+    assert_eq!((site.rows("dir-db-1")?.as_str(), site.rows("dir-db-2")?.as_str()), ("a", ""));
+    // Until it is recorded, the directory would count as a copy of the first replica's.
+    wait_for("the data of the added replica is recorded", LIMIT, || {
+        let plan = site.stdout(&["host", "drain", "h1", "--plan", "-o", "json"])?;
+        Ok(plan.contains("remuda volume abandon dir/db h1").then_some(()))
+    })
 }
 
 fn a_renamed_service_is_the_only_writer(site: &Site) -> Result<()> {
