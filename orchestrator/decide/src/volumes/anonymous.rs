@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use remuda_api::engine::Mount;
 use remuda_api::link::{AnonymousVolume, KeptVolumes};
 use remuda_api::names;
 use remuda_api::resource::Availability;
@@ -101,14 +102,29 @@ pub fn as_candidate(state: &State, wish: &Wish, home: &Candidate) -> Option<Cand
 pub fn kept_on(state: &State, node_id: u32) -> Option<KeptVolumes> {
     let facts = &state.nodes.get(&node_id)?.facts;
     let named = facts.volumes.as_ref()?.volumes.iter().filter(|found| volume_copies::is_kept(state, node_id, found));
-    let is_needed = |replica: &str| has_service(state, replica) && is_current(state, node_id, replica);
-    // After a restore, a host that has not been resynced may still bring the record of a service.
-    let is_complete = !state.restore.is_waiting && state.restore.awaited.is_empty();
-    let retired = facts.anonymous_volumes.iter().filter(|volume| is_complete && !is_needed(&volume.replica));
+    let is_needed = |volume: &AnonymousVolume| {
+        let mut recorded = state.replica_data.get(&volume.replica).into_iter().flat_map(|data| &data.locations);
+        has_service(state, &volume.replica)
+            && is_current(state, node_id, &volume.replica)
+            && !recorded.any(|one| one.is_retired && one.node_id == node_id && one.source == volume.name)
+    };
+    let retired = facts.anonymous_volumes.iter().filter(|volume| knows_all_services(state) && !is_needed(volume));
     Some(KeptVolumes {
         named: named.map(|found| found.name.clone()).collect(),
         retired: retired.map(|volume| volume.name.clone()).collect(),
     })
+}
+
+/// After a restore, a host that has not been resynced may still bring the record of a service.
+pub(super) fn knows_all_services(state: &State) -> bool {
+    !state.restore.is_waiting && state.restore.awaited.is_empty()
+}
+
+/// Whether a replica has or will get anonymous volumes, even if no host reports one at present.
+pub(super) fn is_expected(state: &State, service: &Service, container: &Container) -> bool {
+    let mut recorded =
+        state.replica_data.get(replica_name(&container.name)).into_iter().flat_map(|data| &data.locations);
+    service.spec.engine.mounts.iter().any(Mount::is_anonymous) || recorded.any(|location| !location.is_bind())
 }
 
 /// Whether a replica belongs to a service that is not being removed.

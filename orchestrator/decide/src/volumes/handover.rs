@@ -57,6 +57,11 @@ pub(crate) fn choose_host(
     // A replica that is being moved has anonymous volumes on a second host.
     if anonymous::of_replica(state, choice.node_id, &container.name).next().is_some() {
         hand_over(state, service, container, choice.node_id, now_ms)?;
+    } else if anonymous::is_expected(state, service, container) && !service.spec.may_overlap {
+        // An agent passes on no volume while any container of the replica runs, even one whose own volume is retired.
+        // An update of the new container would lose its data.
+        let is_stopping = |old: &Container| old.node_id == choice.node_id && !old.is_wanted();
+        stop_predecessor(state, container, is_stopping, "release its anonymous volumes", now_ms)?;
     }
     // A host that was lost may still run a service that has since been renamed.
     let node = state.nodes.get(&choice.node_id);
@@ -79,7 +84,9 @@ pub(crate) fn choose_host(
 
 /// Whether its data can give a container other hosts, or another reason to wait, than the rest of its service.
 pub(crate) fn depends_on_data(state: &State, service: &Service, container: &Container) -> bool {
-    anonymous::home(state, service, container).is_some()
+    let has_predecessor = state.containers_of_replica(&container.name).any(|old| old.node_id != 0);
+    (has_predecessor && anonymous::is_expected(state, service, container))
+        || anonymous::home(state, service, container).is_some()
         || Needs::of(state, service, container).is_some()
         || SiblingData::of(state, service, container).is_some()
 }

@@ -46,6 +46,9 @@ pub struct DataLocation {
     /// See [`remuda_api::link::DataSource::id`].
     pub id: String,
     pub usage: DataUsage,
+    /// An anonymous volume whose service was removed. A new deployment of the service does not get it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_retired: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

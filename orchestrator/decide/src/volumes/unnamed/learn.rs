@@ -97,6 +97,10 @@ fn updated(state: &State, services: &BTreeMap<(&str, &str), &Service>, replica: 
     let service = services.get(&(data.stack.as_str(), data.service.as_str()));
     let is_removed = service.is_none();
     data.removed_ms = data.removed_ms.or(Some(now_ms)).filter(|_| is_removed);
+    // The service can be deployed again before the host has received the assignment that retires its volumes.
+    if is_removed && anonymous::knows_all_services(state) {
+        data.locations.iter_mut().filter(|one| !one.is_bind()).for_each(|location| location.is_retired = true);
+    }
     data.locations.retain(|location| {
         let is_empty = report(state, location.node_id, &location.source).is_some_and(|source| !source.has_data);
         let is_kept = match location.usage {

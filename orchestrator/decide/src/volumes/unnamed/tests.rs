@@ -305,6 +305,32 @@ fn an_anonymous_volume_fails_over_and_is_recorded_until_it_is_deleted() {
 }
 
 #[test]
+fn a_service_that_is_deployed_again_at_once_starts_empty_after_its_old_container() {
+    for has_host_retired_it in [false, true] {
+        let mut state = ready_hosts(1);
+        deploy(&mut state, &[("db", service(1, 0, None))], false);
+        settle(&mut state);
+        let volume =
+            AnonymousVolume { name: "a1".into(), replica: "s-db-1".into(), target: "/in".into(), is_unused: false };
+        node(&mut state, 1).facts.anonymous_volumes.push(volume);
+        report_source(&mut state, 1, "a1", "disk1", true);
+        deploy(&mut state, &[], true);
+        step(&mut state);
+        node(&mut state, 1).facts.anonymous_volumes.retain(|_| !has_host_retired_it);
+        deploy(&mut state, &[("db", service(1, 0, None))], false);
+        step(&mut state);
+        let reason = &newest(&state).pending_reason;
+        assert!(reason.starts_with("waiting for") && reason.ends_with("its anonymous volumes"), "{reason}");
+        let retired = anonymous::kept_on(&state, 1).expect("it reports volumes").retired;
+        assert_eq!(retired.len(), usize::from(!has_host_retired_it));
+        node(&mut state, 1).facts.anonymous_volumes.clear();
+        settle(&mut state);
+        assert!(newest(&state).is_serving());
+        assert_eq!(left_behind(&state), [("h1", "a1")]);
+    }
+}
+
+#[test]
 fn an_operation_can_leave_a_bind_source_behind() {
     let mut state = with_data();
     lose(&mut state, 2);
