@@ -6,6 +6,7 @@ use remuda_api::event::EventKind;
 use remuda_api::spec::RuntimeKind;
 use remuda_api::units::duration_ms;
 use remuda_api::volume::operation::{OperationKind, OperationState, OperationStep, VolumeVerify};
+use remuda_api::volume::report::TaskStatus;
 use remuda_api::volume::spec::{BackupSpec, COMMAND_TIMEOUT_MS, VerifySpec, check_command};
 use remuda_api::volume::target::Snapshot;
 
@@ -13,7 +14,7 @@ use super::advance::{Flow, STEP_MAX_MS, Step, run_task};
 use super::backups::short_id;
 use super::group::{self, Names, Unit};
 use super::hosts::{self, Room, Tool};
-use super::{Error, checks, ledger, plan, replace, request, settings, targets};
+use super::{Error, checks, ids, ledger, plan, replace, reports, request, settings, targets};
 use crate::placement::runtime;
 use crate::state::{DrillPlan, FailedRestore, Operation, OperationVolume, Origin, PassedDrill, Service, State, Volume};
 use crate::text::shown;
@@ -25,6 +26,8 @@ const TIMEOUT_MS: u64 = 10 * 60_000;
 const RETRY_MS: u64 = 60_000;
 /// Drills that one change starts. Each plan reads all services, and the next change starts the others.
 const STARTS_MAX: usize = 32;
+/// How agents report a full disk: from their own check, from restic and from the kernel. A task's error is only a text.
+const NO_SPACE_SIGNS: [&str; 3] = ["not enough disk space", "a disk is full", "No space left on device"];
 
 /// Describes a drill of a volume in a listed snapshot.
 ///
@@ -196,12 +199,22 @@ fn sources(operation: &Operation) -> impl Iterator<Item = &String> {
     operation.volumes.iter().take(count).map(|volume| &volume.source)
 }
 
+/// Whether the host tried to read the snapshot and could not. A full disk or a silent host shows nothing about it.
+fn is_unreadable(state: &State, operation: &Operation) -> bool {
+    let is_full = |why: &str| NO_SPACE_SIGNS.iter().any(|sign| why.contains(*sign));
+    let status = reports::status(state, operation.to, &ids::id(operation));
+    operation.step == OperationStep::Receiving && matches!(status, Some(TaskStatus::Failed(why)) if !is_full(why))
+}
+
 /// Records a restore that could not read its snapshot, or a drill that failed.
 pub(super) fn note_failure(state: &mut State, operation: &Operation) {
     let is_drill = operation.kind == OperationKind::Verify;
-    let is_download = operation.kind == OperationKind::Restore && operation.step == OperationStep::Receiving;
+    // Nobody sees the result of a scheduled drill, so the status has to show every failure.
+    let is_failed_drill =
+        is_drill && (operation.step == OperationStep::Checking || operation.origin == Origin::Schedule);
+    let is_failed_download = (is_drill || operation.kind == OperationKind::Restore) && is_unreadable(state, operation);
     let is_abandoned = operation.drill.as_ref().is_some_and(|plan| !state.services.contains_key(&plan.service_id));
-    if operation.state != OperationState::Failed || !(is_drill || is_download) || is_abandoned {
+    if operation.state != OperationState::Failed || !(is_failed_drill || is_failed_download) || is_abandoned {
         return;
     }
     let mut failure = FailedRestore::default();

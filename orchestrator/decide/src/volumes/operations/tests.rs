@@ -272,8 +272,12 @@ impl Fleet {
     }
 
     fn fail_task(&mut self) {
+        self.fail_task_with("disk full");
+    }
+
+    fn fail_task_with(&mut self, error: &str) {
         let (id, task) = self.tasks().remove(0);
-        self.report(id).tasks.insert(task.id, TaskStatus::Failed("disk full".into()));
+        self.report(id).tasks.insert(task.id, TaskStatus::Failed(error.into()));
         self.settle();
     }
 

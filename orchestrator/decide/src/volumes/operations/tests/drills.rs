@@ -44,6 +44,34 @@ fn a_drill_leaves_the_service_alone_blocks_nothing_and_reports_its_time() {
 }
 
 #[test]
+fn a_full_or_silent_destination_does_not_count_against_a_backup() {
+    let no_space = "not enough disk space for the copy: 3 MiB are free and at least 9 MiB are needed";
+    let mut fleet = Fleet::current(scheduled());
+    fleet.next_backup();
+    start_drill(&mut fleet, SNAPSHOT);
+    fleet.run();
+    let start_restore = |fleet: &mut Fleet| {
+        fleet.start(request::plan_restore(&fleet.state, DATA, &VolumeRestore::default(), &fleet.listed(SNAPSHOT), None))
+    };
+    let assert_harmless = |fleet: &Fleet, id: &str, error: &str| {
+        fleet.assert_ended(id, Failed, error);
+        let status = fleet.backup_status();
+        assert!(status.fault.is_none() && status.verified.is_some(), "{status:?}");
+    };
+    for (is_drill, error) in [(false, no_space), (false, "repository /backups: a disk is full"), (true, no_space)] {
+        let id = if is_drill { start_drill(&mut fleet, SNAPSHOT) } else { start_restore(&mut fleet) };
+        fleet.fail_task_with(error);
+        assert_harmless(&fleet, &id, error);
+        fleet.run();
+    }
+    let id = start_restore(&mut fleet);
+    fleet.set_state(1, HostState::Suspect);
+    fleet.tick();
+    fleet.wait(180_000);
+    assert_harmless(&fleet, &id, "waiting for host h1");
+}
+
+#[test]
 fn a_failed_drill_stands_until_one_passes() {
     let mut fleet = Fleet::current(scheduled());
     fleet.next_backup();
