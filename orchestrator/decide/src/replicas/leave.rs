@@ -27,7 +27,9 @@ pub fn leave(state: &mut State, name: &str, now_ms: u64) {
     }
     let Some(container) = state.containers.get_mut(name) else { return };
     let draining = Stage::Draining { revision, since_ms: now_ms };
-    let serves = container.is_serving();
+    // One that is being drained for a copy may still have connections.
+    let is_drained = container.is_drained_for_copy && container.is_wanted() && container.is_running();
+    let serves = container.is_serving() || is_drained;
     let container = Arc::make_mut(container);
     container.stage = if serves { draining } else { Stage::Stopping };
     container.drains = serves;

@@ -10,6 +10,7 @@ mod capture;
 pub mod checks;
 mod cleanup;
 pub mod copies;
+mod drain;
 mod drill_container;
 pub mod drills;
 mod end;
@@ -75,6 +76,7 @@ pub fn follow(state: &mut State, now_ms: u64) {
     };
     cleanup::follow_retirements(state, now_ms);
     evacuate::cancel_ended(state, now_ms);
+    drain::follow(state);
     for id in ids(state, false) {
         advance::advance(state, &id, now_ms);
     }
@@ -89,6 +91,7 @@ pub fn follow(state: &mut State, now_ms: u64) {
     for id in ids(state, true) {
         advance::advance(state, &id, now_ms);
     }
+    drain::follow(state);
     cleanup::follow_discards(state, now_ms);
 }
 

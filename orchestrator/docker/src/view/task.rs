@@ -185,6 +185,8 @@ fn current_status(view: View, service: &Service, container: &Container) -> Value
     let is_stale = ![0, container.spec_revision].contains(&reported.spec_revision);
     let state = match shown.state {
         ContainerState::Running if is_stale || shown.health != Health::Healthy => "starting",
+        // It is drained for a copy and will start again. A proxy that polls the tasks routes only to running ones.
+        ContainerState::Draining if container.is_wanted() => "starting",
         state => state_name(state),
     };
     let ports = service.spec_as_of(container.spec_revision).ports.iter();

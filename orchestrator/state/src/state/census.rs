@@ -40,7 +40,7 @@ impl Container {
         let is_judged = self.status.as_ref().is_some_and(|status| {
             status.health == "healthy" && self.verdict.since_ms != 0 && self.verdict.started == status.started
         });
-        let is_changing = self.trial.is_some() || !self.port_backends.is_empty();
+        let is_changing = self.trial.is_some() || !self.port_backends.is_empty() || self.is_drained_for_copy;
         is_staying && is_placed && is_well && is_judged && !is_changing && self.is_running()
     }
 }

@@ -96,6 +96,9 @@ pub struct Container {
     pub ejection: Option<super::Ejection>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause: Option<super::Pause>,
+    /// It takes no new connections, because its agent stops it for a point-in-time copy. It stays assigned.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_drained_for_copy: bool,
     /// It was pending because of a volume operation, so it may return to its data on a paused host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_held: bool,
@@ -269,6 +272,7 @@ impl Container {
             (Stage::Wanted, _) if self.is_done => ContainerState::Complete,
             (Stage::Wanted, _) if self.has_timed_out() => ContainerState::Failed,
             (Stage::Wanted, _) if self.node_id == 0 || self.is_waiting => ContainerState::Pending,
+            (Stage::Wanted, _) if self.is_drained_for_copy && self.is_running() => ContainerState::Draining,
             (Stage::Wanted, None) => ContainerState::Starting,
             (Stage::Wanted, Some(status)) => parse_state(&status.state),
         }

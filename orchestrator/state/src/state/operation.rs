@@ -78,7 +78,7 @@ pub struct Operation {
     pub serial: u32,
     /// The step's task is in its host's assignment, or its stream has begun.
     pub is_assigned: bool,
-    /// The keys of the containers that the step pauses, or of the one in which it runs a command.
+    /// The keys of the containers that the step drains, pauses or stops, or of the one in which it runs a command.
     pub containers: Vec<String>,
     /// The containers of its volumes are stopped, and new ones are pending.
     pub is_holding: bool,

@@ -213,7 +213,7 @@ fn holder<'a>(state: &'a State, service: &Service, container: &Container) -> Opt
     let holds = |operation: &&Operation| {
         let is_starting = operation.step == OperationStep::Starting && container.crashes.is_none();
         let is_mounted = operation.all_names().any(|name| Some(name) == volume.as_ref());
-        let is_cause = is_mounted && (operation.is_holding || is_starting);
+        let is_cause = is_mounted && (operation.is_holding || container.is_drained_for_copy || is_starting);
         (is_cause || container.pending_reason.contains(&operation.id)) && !is_stuck(state, operation)
     };
     state.running_operations().all.iter().map(|operation| &**operation).find(holds)

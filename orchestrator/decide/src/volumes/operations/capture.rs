@@ -1,7 +1,5 @@
 //! The steps of the operations that read data: make a point-in-time copy, then upload, send or offer it.
 
-use std::sync::Arc;
-
 use remuda_api::resource::Health;
 use remuda_api::volume::CHECKS_FEATURE;
 use remuda_api::volume::operation::{OperationKind, OperationStep};
@@ -9,7 +7,7 @@ use remuda_api::volume::report::Outcome;
 
 use super::advance::{Flow, STEP_MAX_MS, STREAM_START_MS, Step, TRANSFER_MAX_MS, run_task};
 use super::group::{self, Names};
-use super::{hold, ids, images, ledger, pruning, queue, reports, schedule, start, switch};
+use super::{drain, hold, ids, images, ledger, pruning, queue, reports, schedule, start, switch};
 use crate::state::{CaptureCommand, Container, Operation, Pause, State};
 use crate::volumes::mounts::written_by;
 
@@ -24,20 +22,11 @@ pub(super) fn begin(state: &mut State, operation: &mut Operation, now_ms: u64) {
     let Some(capture) = &operation.capture else {
         return operation.enter(OperationStep::Ready, Some(STREAM_START_MS), now_ms);
     };
-    let can_stop = capture.stops && state.has_feature(operation.from, CHECKS_FEATURE);
-    operation.agent_stops = can_stop && !has_other_replicas(state, operation);
+    operation.agent_stops = capture.stops && state.has_feature(operation.from, CHECKS_FEATURE);
     if operation.kind == OperationKind::Backup {
         ledger::assign_generations(state, operation);
     }
     enter_command(operation, OperationStep::BeforeCommand, now_ms);
-}
-
-/// Whether the services go on without these containers. Then a hold drains them, so that no request fails. Otherwise
-/// they keep their traffic and their agent stops them, so that they serve again without a server.
-fn has_other_replicas(state: &State, operation: &Operation) -> bool {
-    let users = hold::users(state, operation);
-    let is_other = |one: &Arc<Container>| one.is_serving() && users.iter().all(|user| user.name != one.name);
-    !users.is_empty() && users.iter().all(|user| state.containers_of(user.service_id).any(is_other))
 }
 
 pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) -> Step {
@@ -50,7 +39,10 @@ pub(super) fn step(state: &mut State, operation: &mut Operation, now_ms: u64) ->
         }
         OperationStep::Stopping => {
             queue::await_repository(state, operation)?;
-            switch::stop(state, operation, now_ms)?;
+            match operation.agent_stops {
+                true => drain::step(state, operation, now_ms)?,
+                false => switch::stop(state, operation, now_ms)?,
+            }
             enter_last_pass(state, operation, now_ms);
         }
         OperationStep::LastPass => {
@@ -138,11 +130,8 @@ fn container_for(state: &State, operation: &Operation, command: &CaptureCommand)
     let mounts = |c: &Container| group::of_container(state, c).contains(&command.volume);
     let all = state.containers_of(command.service_id).filter(|c| c.is_wanted() && !c.is_done && mounts(c));
     let all: Vec<_> = all.collect();
-    // An agent reports a container that it has stopped for a copy as running, with a reason and without a process.
-    let is_suspended =
-        |c: &Container| c.status.as_ref().is_some_and(|status| status.pid == 0 && !status.reason.is_empty());
     let is_up = |c: &Container| {
-        c.node_id == operation.from && c.is_running() && c.health() != Health::Initializing && !is_suspended(c)
+        c.node_id == operation.from && c.is_running() && c.health() != Health::Initializing && !drain::is_suspended(c)
     };
     match (all.iter().find(|container| is_up(container)), all.first()) {
         (Some(container), _) => Ok(Some(container.name.clone())),
@@ -154,9 +143,9 @@ fn container_for(state: &State, operation: &Operation, command: &CaptureCommand)
     }
 }
 
-/// Goes on to the last pass, after a hold if the server has to stop the containers.
+/// Goes on to the last pass. A stop first needs a drain if other replicas serve, or a hold if the agent is older.
 fn interrupt(state: &mut State, operation: &mut Operation, now_ms: u64) {
-    match stops(operation) && !operation.agent_stops {
+    match stops(operation) && (!operation.agent_stops || drain::has_other_replicas(state, operation)) {
         true => switch::enter_stopping(state, operation, now_ms),
         false => enter_last_pass(state, operation, now_ms),
     }

@@ -28,7 +28,11 @@ pub(crate) fn require_released(state: &State, service: &Service, ordinal: u32) -
         let is_filling = |one: &Operation| {
             !one.is_committed() && one.volumes.iter().any(|volume| volume.name == name && volume.node_id == 0)
         };
-        let blocks = |one: &Operation| one.is_holding || one.step == OperationStep::LastPass || is_filling(one);
+        // A container that started during a drain would be stopped without one.
+        let is_draining = |one: &Operation| one.agent_stops && one.step == OperationStep::Stopping;
+        let blocks = |one: &Operation| {
+            one.is_holding || is_draining(one) || one.step == OperationStep::LastPass || is_filling(one)
+        };
         if let Some(operation) = running.on(&name).iter().find(|one| blocks(one)) {
             return Err(format!("{REASON_PREFIX}{name}: its {} is in progress", view::title(operation)));
         }

@@ -3,7 +3,7 @@
 use remuda_api::volume::operation::{OperationKind, OperationStep};
 
 use super::advance::{Flow, Step};
-use super::{hosts, is_retiring, request, view};
+use super::{drain, hosts, is_retiring, request, view};
 use crate::state::{Operation, Origin, State};
 
 /// Scheduled backups that one host makes at a time. Each has a staging copy and a restic process.
@@ -45,6 +45,9 @@ pub(super) fn obstacle(state: &State, operation: &Operation) -> Option<String> {
     let others = request::overlapping(state, operation);
     if let Some(other) = others.iter().find(|other| operation.uses_volumes() && is_ahead(other)) {
         return Some(format!("waiting for the {}", view::title(other)));
+    }
+    if let Some(other) = drain::ahead_of(state, operation) {
+        return Some(format!("waiting for the {} of volume {}", view::title(other), other.volume()));
     }
     let is_in_the_way = |name: &&String| operation.is_replacing() && is_retiring(state, name, operation.to);
     if let Some(name) = operation.all_names().find(is_in_the_way) {

@@ -66,14 +66,16 @@ fn is_crashing(operation: &Operation, container: &Container) -> bool {
     times_ms.filter(|time_ms| **time_ms >= operation.step_ms).count() >= CRASHES_MAX
 }
 
+/// A container that its agent has stopped keeps its verdict until the agent reports the next start.
+pub(super) fn has_stale_verdict(operation: &Operation, user: &Container) -> bool {
+    operation.agent_stops && user.runtime == RuntimeKind::Docker && user.verdict.since_ms < operation.point_ms
+}
+
 /// None if a container serves.
 fn wait_for(state: &State, operation: &Operation, user: &Container) -> Option<Flow> {
     let what = format!("waiting for {} to start", state.public_name(user));
-    // A container that its agent has stopped keeps its verdict until the agent reports the next start.
-    let is_stale =
-        operation.agent_stops && user.runtime == RuntimeKind::Docker && user.verdict.since_ms < operation.point_ms;
     Some(match user.state() {
-        _ if user.is_serving() && is_stale => Flow::Wait(what),
+        _ if user.is_serving() && has_stale_verdict(operation, user) => Flow::Wait(what),
         _ if user.is_serving() => return None,
         ContainerState::Pending if user.pending_reason.is_empty() || hold::is_reason(&user.pending_reason) => {
             Flow::Wait(what)

@@ -7,6 +7,7 @@ mod drills;
 mod isolation;
 mod preflight;
 mod rejections;
+mod replicas;
 mod retention;
 mod schedules;
 mod steps;

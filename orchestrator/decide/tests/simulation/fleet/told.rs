@@ -63,6 +63,7 @@ fn line(state: &State, container: &Arc<Container>) -> String {
         (container.is_superseded, " superseded"),
         (container.is_kept, " kept"),
         (container.toward != 0, " toward"),
+        (container.is_drained_for_copy, " drained"),
         (container.is_serving(), " serves"),
     ];
     let marks: String = marks.into_iter().filter(|(is, _)| *is).map(|(_, word)| word).collect();

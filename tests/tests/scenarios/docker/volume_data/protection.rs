@@ -123,5 +123,56 @@ fn a_stopped_service_starts_again_without_the_server() -> Result<()> {
     wait_for("the client adds rows", LIMIT, || Ok((count()? > before).then_some(())))?;
     site.fleet.lab.start("server")?;
     assert_eq!(site.wait_ended(&id, LIMIT)?["state"], "succeeded");
-    site.require_rows(&rows)
+    site.require_rows(&rows)?;
+    a_drained_replica_starts_again_without_the_server(&mut site)
+}
+
+/// Each replica answers with its name, and the client logs every answer and failure.
+const PAIR: &str = r#"services:
+  web:
+    image: localhost/db:1
+    command: [sh, -c, "mkdir -p /www; cat /proc/sys/kernel/hostname >/www/index.html; httpd -h /www; trap 'exit 0' TERM; sleep 9999 & wait"]
+    volumes: ["data:/data"]
+    healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 500ms, start_period: 120s}
+    deploy: {replicas: 2}
+    x-remuda: {drain_timeout_ms: 2000}
+  client:
+    image: localhost/db:1
+    command: [sh, -c, "while sleep 0.05; do timeout 10 wget -qO- http://web/ || echo failed; done >>/tmp/answers"]
+    stop_grace_period: 1s
+volumes:
+  data:
+    per_container: true
+    x-remuda: {backup: {target: disk}, snapshot: {mode: direct}}
+"#;
+
+fn a_drained_replica_starts_again_without_the_server(site: &mut Site) -> Result<()> {
+    const DATA: &str = "pair_data_web_1";
+    let file = site.fleet.file("pair.yml", PAIR)?.display().to_string();
+    site.remuda(&["up", "--timeout", "3m", "--resolve-image", "never", "-f", &file, "-s", "pair"])?;
+    site.remuda(&["exec", "pair-web-1", "--", "sh", "-c", "head -c 4000000 /dev/urandom >/data/noise"])?;
+    let answers = |site: &Site| site.remuda(&["exec", "pair-client-1", "--", "cat", "/tmp/answers"]);
+    let both_answer = |site: &Site, skipped: usize| {
+        wait_for("both replicas answer", LIMIT, || {
+            let all = answers(site)?;
+            let has = |name: &str| all.lines().skip(skipped).any(|line| line == name);
+            Ok((has("pair-web-1") && has("pair-web-2")).then_some(all.lines().count()))
+        })
+    };
+    let skipped = both_answer(site, 0)?;
+
+    let volume: Value = serde_json::from_str(&site.remuda(&["volume", "inspect", DATA])?)?;
+    let (engine, filter) = (site.fleet.lab.engine(text(&volume, "host"))?, format!("volume={DATA}"));
+    let runs = || -> Result<bool> { Ok(!engine.docker(&["ps", "--quiet", "--filter", &filter])?.trim().is_empty()) };
+    let id = text(&site.json(&["volume", "backup", DATA, "--limit", "500KB", "--detach"])?, "id").to_owned();
+    wait_for("the replica stops", LIMIT, || Ok((!runs()?).then_some(())))?;
+    site.fleet.lab.kill("server")?;
+    wait_for("the replica runs again", LIMIT, || Ok(runs()?.then_some(())))?;
+    site.fleet.lab.start("server")?;
+    assert_eq!(site.wait_ended(&id, LIMIT)?["state"], "succeeded");
+
+    let so_far = wait_for("the client's log is readable", LIMIT, || answers(site).map(Some))?;
+    both_answer(site, so_far.lines().count())?;
+    ensure!(answers(site)?.lines().skip(skipped).all(|line| line != "failed"), "a request has failed");
+    Ok(())
 }

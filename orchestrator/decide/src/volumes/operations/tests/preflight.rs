@@ -218,22 +218,6 @@ fn a_revert_installs_an_old_copy_on_its_host_with_all_of_its_volumes() {
 }
 
 #[test]
-fn a_replica_beside_others_is_drained_before_it_stops() {
-    for mode in [SnapshotMode::Stop, SnapshotMode::Direct] {
-        let (mut fleet, mut spec) = (Fleet::empty(), stack(VolumeSpec { per_container: true, ..in_mode(mode) }));
-        spec.services.insert("db".into(), ServiceSpec { mode: service(2, 0, None).mode, ..mounting(&["data"]) });
-        fleet.upgrade();
-        fleet.deploy(&spec);
-        let id = fleet.start(request::plan_backup(&fleet.state, "s_data_db_1", &VolumeBackup::default()));
-        fleet.run_until(&id, OperationStep::LastPass);
-        assert_eq!(fleet.running().len(), 1);
-        assert!(!fleet.run().contains("Stop"));
-        fleet.assert_ended(&id, Succeeded, "");
-        assert_eq!(fleet.running().len(), 2);
-    }
-}
-
-#[test]
 fn a_requested_backup_after_which_the_service_does_not_start_is_kept_and_fails() {
     let mut fleet = Fleet::current(with_snapshot(SnapshotSpec { mode: SnapshotMode::Stop, ..Default::default() }));
     let id = fleet.start_backup();

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use remuda_api::volume::operation::OperationKind;
+use remuda_api::volume::CHECKS_FEATURE;
+use remuda_api::volume::operation::{OperationKind, OperationStep};
+use remuda_decide::reconcile::CONFIRM_TIMEOUT_MS;
 use remuda_decide::state::{Operation, State};
 use remuda_decide::volumes;
 
@@ -34,6 +36,22 @@ pub fn committed<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item 
     after.running_operations().all.iter().map(|one| &**one).filter(move |one| one.is_committed() && is_new(one))
 }
 
+/// A stop for a copy needs no server to end, and waits for its drain.
+fn check_stops(before: &State, after: &State) -> Result<(), String> {
+    for operation in after.running_operations().all.iter().filter(|one| !one.is_replacing()) {
+        if operation.is_holding && after.has_feature(operation.from, CHECKS_FEATURE) {
+            return Err(format!("{} stops containers without a deadline on their agent", operation.id));
+        }
+        let was = before.volume_operations.get(&operation.id);
+        let drain = was.filter(|was| was.agent_stops && was.step == OperationStep::Stopping);
+        let is_early = drain.is_some_and(|drain| operation.step_ms < drain.step_ms + CONFIRM_TIMEOUT_MS);
+        if operation.step == OperationStep::LastPass && is_early {
+            return Err(format!("{} stops containers before the hosts know of their drain", operation.id));
+        }
+    }
+    Ok(())
+}
+
 impl Operations {
     pub fn changed(&mut self, before: &State, after: &State, hosts: &[Host]) -> Result<(), String> {
         let host = |node_id: u32| hosts.iter().find(|host| host.node_id == node_id);
@@ -45,6 +63,7 @@ impl Operations {
             }
         }
         self.backups.check(after)?;
+        check_stops(before, after)?;
         for operation in committed(before, after) {
             self.backups.committed(operation);
             for name in operation.names() {
@@ -110,6 +129,9 @@ impl Operations {
 pub fn rested(state: &State, hosts: &[Host]) -> Result<(), String> {
     if let Some(operation) = state.running_operations().all.first() {
         return Err(format!("an operation never ends: {operation:?}"));
+    }
+    if let Some(container) = state.containers.values().find(|container| container.is_drained_for_copy) {
+        return Err(format!("{} stays drained after its copy", container.name));
     }
     if let Some(volume) = state.volumes.values().find(|volume| !volume.retirements.is_empty()) {
         return Err(format!("the replaced data of {} is never retired", volume.name));
