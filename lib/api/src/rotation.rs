@@ -54,6 +54,10 @@ pub enum ServerKey {
 impl ServerKey {
     pub const ALL: [ServerKey; 3] = [ServerKey::Etcd, ServerKey::Secrets, ServerKey::Ca];
 
+    pub fn are_all(keys: &BTreeSet<ServerKey>) -> bool {
+        keys.len() == ServerKey::ALL.len()
+    }
+
     /// Its name in messages.
     pub fn title(self) -> &'static str {
         match self {

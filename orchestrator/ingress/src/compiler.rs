@@ -169,7 +169,7 @@ impl Compiler {
                 routes.entries.extend(entry_points::redirects(&self.settings, owner));
                 routes.tls_hosts = self.settings.tls_domains.iter().cloned().collect();
             }
-            consent::hold(&self.awaiting_consent, &mut routes.entries);
+            consent::disable_awaiting(&self.awaiting_consent, &mut routes.entries);
             let listening = routes.entries.iter().filter(|entry| !entry.route.entry_points.is_empty());
             let claims = listening.flat_map(|entry| entry.route.rule.claims());
             let claims: Vec<Key> = claims.map(|claim| Topic::Claim(&claim).key()).collect();

@@ -17,7 +17,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Stands for every route that awaits consent. The name of a route contains `@`.
 const ALL: &str = "all";
 
-/// If another release has last compiled the routes, holds those that it did not serve and that this one would.
+/// If another release has last compiled the routes, disables those that it did not serve and that this one would.
 ///
 /// It must run before [`crate::service::follow`], which overwrites what that release recorded.
 pub fn review(state: &mut State, cache: &Cache, now_ms: u64) {
@@ -36,7 +36,7 @@ pub fn review(state: &mut State, cache: &Cache, now_ms: u64) {
         (!was_target || is_newer).then(|| entry.declared_name.clone())
     };
     let mut disabled = BTreeSet::new();
-    // Holding a router uncovers those that were merged into it or that it displaced.
+    // Disabling a router uncovers those that were merged into it or that it displaced.
     loop {
         let (table, count) = (cache.table(state), disabled.len());
         disabled.extend(routers(&table).filter(|entry| entry.standing == Standing::Active).filter_map(name_if_new));
@@ -83,7 +83,8 @@ fn shows_later_release(state: &State) -> bool {
         || state.nodes.values().any(|node| node.facts.product_version.starts_with("0.2."))
 }
 
-/// Records the routers that `table` does not serve. A hold lasts as long as its service, so a rollback does not end it.
+/// Records the routers that `table` does not serve. One awaits consent for as long as its service exists,
+/// so a rollback does not activate it.
 pub(crate) fn record(state: &mut State, table: &Table) {
     let mut next = state.ingress.disabled_routers.clone();
     if next.version != VERSION {
@@ -118,7 +119,7 @@ pub fn activate(state: &mut State, names: &[String], now_ms: u64) -> Result<(), 
 }
 
 /// Disables the entries that await consent.
-pub(crate) fn hold(awaiting: &BTreeSet<String>, entries: &mut [Entry]) {
+pub(crate) fn disable_awaiting(awaiting: &BTreeSet<String>, entries: &mut [Entry]) {
     for entry in
         entries.iter_mut().filter(|entry| entry.source == Source::Traefik && entry.standing == Standing::Active)
     {

@@ -34,7 +34,7 @@ impl Request {
         if !stored.pending.is_empty() {
             return Err("another rotation is in progress: follow it with `remuda ca status`".into());
         }
-        if state.fleet.servers.is_empty() && pending.remove(&ServerKey::Etcd) && !is_all(&self.keys) {
+        if state.fleet.servers.is_empty() && pending.remove(&ServerKey::Etcd) && !ServerKey::are_all(&self.keys) {
             return Err("this fleet does not use etcd".into());
         }
         check_api_keys(state)?;
@@ -69,10 +69,6 @@ impl Request {
         }
         Ok(keys)
     }
-}
-
-fn is_all(keys: &BTreeSet<ServerKey>) -> bool {
-    keys.len() == ServerKey::ALL.len()
 }
 
 /// An administrator key can download a backup, which contains the new keys.

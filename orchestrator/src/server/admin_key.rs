@@ -59,9 +59,8 @@ pub(super) async fn watch(environments: Arc<Environments>) {
 pub(super) async fn accept(environments: &Environments) -> anyhow::Result<()> {
     let data_dir = &environments.common().data_dir;
     let pending = data_dir.join(PENDING_KEY_FILE);
-    if !pending.exists() && is_revoked_again(environments) {
-        remuda_sys::durable::write(&pending, format!("{}\n", token::new_key().0).as_bytes(), 0o600)
-            .with_context(|| format!("cannot write {}", pending.display()))?;
+    if is_revoked_again(environments) {
+        crate::recover::request_admin_key(data_dir)?;
     }
     let key = match std::fs::read_to_string(&pending) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),

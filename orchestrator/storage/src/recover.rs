@@ -32,8 +32,8 @@ pub enum KeyValid {
     AtNextStart,
 }
 
-/// Creates an administrator key, whether the server is running or not. Existing keys stay valid.
-pub fn admin_key(data_dir: &Path) -> anyhow::Result<KeyValid> {
+/// Writes a new administrator key to the file from which the server takes it.
+pub fn request_admin_key(data_dir: &Path) -> anyhow::Result<()> {
     let owner = fs::metadata(ClusterKey::path(data_dir)).or_else(|_| store_metadata(data_dir))?;
     let pending = data_dir.join(PENDING_KEY_FILE);
     // The server may be storing an earlier request at this moment, so that one is never replaced.
@@ -43,8 +43,14 @@ pub fn admin_key(data_dir: &Path) -> anyhow::Result<KeyValid> {
         // The server may run as another user than root. This fails if the server has already taken the file.
         let _ = std::os::unix::fs::chown(&pending, Some(owner.uid()), None);
     }
+    Ok(())
+}
+
+/// Creates an administrator key, whether the server is running or not. Existing keys stay valid.
+pub fn admin_key(data_dir: &Path) -> anyhow::Result<KeyValid> {
+    request_admin_key(data_dir)?;
     let started = Instant::now();
-    while pending.exists() {
+    while data_dir.join(PENDING_KEY_FILE).exists() {
         if Lock::try_acquire(data_dir)?.is_some() {
             return Ok(KeyValid::AtNextStart);
         }

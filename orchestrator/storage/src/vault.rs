@@ -118,8 +118,8 @@ impl Vault {
 
     /// Like [`Vault::open_bytes`], but not with a key that was replaced. Use it for everything that does not come from
     /// the store, because the owner of such a key can forge cipher texts.
-    pub fn open_current(&self, name: &str, sealed: &Content) -> Option<Vec<u8>> {
-        self.keys().current.open(name, sealed)
+    pub fn open_current(&self, name: &str, encrypted: &Content) -> Option<Vec<u8>> {
+        self.keys().current.open(name, encrypted)
     }
 
     /// The same for the same content under the same name. Without the key nobody can try what was guessed against it.

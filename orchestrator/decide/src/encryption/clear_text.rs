@@ -1,10 +1,9 @@
 //! The traffic that bypasses the tunnel, and which encryption therefore does not protect.
 
-use std::net::IpAddr;
-
 use remuda_api::encryption::Encryption;
-use remuda_api::spec::{NetworkMode, PublishMode, ServiceSpec, StackSpec};
+use remuda_api::spec::{NetworkMode, ServiceSpec, StackSpec};
 
+use crate::stack::declare::ports::is_at_host_address;
 use crate::state::State;
 use crate::text::shown;
 
@@ -36,11 +35,7 @@ fn at_host_address(spec: &ServiceSpec) -> Option<&'static str> {
     if spec.network_mode == NetworkMode::Host {
         return Some("which has `network_mode: host`");
     }
-    let is_loopback = |text: &str| text.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    let mut ports = spec.ports.iter().filter(|port| port.published.is_some() || port.auto_publish);
-    let is_reached =
-        ports.any(|port| port.mode == PublishMode::Host && !port.host_ip.as_deref().is_some_and(is_loopback));
-    is_reached.then_some("at its ports with `mode: host`")
+    spec.ports.iter().any(is_at_host_address).then_some("at its ports with `mode: host`")
 }
 
 fn outside(spec: &ServiceSpec) -> Option<&'static str> {

@@ -79,7 +79,7 @@ fn routers_that_0_2_0_served_stay_active_unless_the_proxy_had_no_such_target() {
 }
 
 #[test]
-fn a_later_release_holds_the_routers_that_this_one_records_as_disabled() {
+fn a_later_release_keeps_disabled_the_routers_that_this_one_records_as_disabled() {
     let mut fleet = Fleet::on();
     let labels = ["routers.a.rule=Host(`a.test`)", "routers.b.rule=Host(`b.test`)", "routers.b.unknown=1"];
     fleet.deploy("shop", &stack(&labels)).unwrap();

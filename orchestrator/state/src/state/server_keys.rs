@@ -97,7 +97,7 @@ impl ServerKeys {
 
     /// Whether the current rotation of the CA ends with one of all gossip keys, which a server also knows.
     pub fn includes_gossip_keys(&self) -> bool {
-        self.requested.len() == ServerKey::ALL.len()
+        ServerKey::are_all(&self.requested)
             || self.exposures.iter().any(|exposure| exposure.replacing.contains(&ServerKey::Ca))
     }
 

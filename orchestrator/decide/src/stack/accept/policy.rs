@@ -2,10 +2,11 @@
 
 use ipnetwork::IpNetwork;
 use remuda_api::policy::{PortRange, PublishedPolicy, ServiceRule};
-use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpec};
+use remuda_api::spec::{NetworkMode, PortSpec, ServiceSpec, StackSpec};
 use remuda_policy::check::{self, RULES_MAX};
 
 use super::{Faults, shown};
+use crate::stack::declare::ports::is_at_host_address;
 use crate::state::State;
 
 pub(super) fn check(state: &State, spec: &StackSpec, faults: &mut Faults) {
@@ -68,7 +69,6 @@ pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
 /// The container ports with `mode: host` that any container of another host can reach despite `published_policy=identity`.
 fn open_host_ports<'a>(state: &State, service: &'a ServiceSpec) -> impl Iterator<Item = u16> + use<'a> {
     let is_by_identity = state.fleet.settings.published_policy == PublishedPolicy::Identity;
-    let is_loopback = |ip: &String| ip.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let is_restricted = |port: &PortSpec| {
         let has_port = |range: &PortRange| {
             range.0.protocol == u32::from(port.protocol.number())
@@ -78,12 +78,7 @@ fn open_host_ports<'a>(state: &State, service: &'a ServiceSpec) -> impl Iterator
         by_address.any(|rule| rule.ports.is_empty() || rule.ports.iter().any(has_port))
     };
     let is_open = move |port: &&PortSpec| {
-        is_by_identity
-            && port.mode == PublishMode::Host
-            && (port.published.is_some() || port.auto_publish)
-            && !port.host_ip.as_ref().is_some_and(is_loopback)
-            && service.traffic.source_ranges.is_empty()
-            && !is_restricted(port)
+        is_by_identity && is_at_host_address(port) && service.traffic.source_ranges.is_empty() && !is_restricted(port)
     };
     service.ports.iter().filter(is_open).map(|port| port.target)
 }

@@ -103,6 +103,13 @@ pub(crate) fn address(port: &PortSpec) -> Option<IpAddr> {
     port.host_ip.as_deref()?.parse().ok()
 }
 
+/// Whether other machines reach the port at the address of the container's own host.
+pub(crate) fn is_at_host_address(port: &PortSpec) -> bool {
+    port.mode == PublishMode::Host
+        && (port.published.is_some() || port.auto_publish)
+        && !address(port).is_some_and(|ip| ip.is_loopback())
+}
+
 /// Whether two published ports exclude each other. They need different numbers, protocols or addresses, and older agents
 /// cannot tell addresses apart.
 pub(crate) fn overlap(state: &State, one: &PortSpec, other: &PortSpec) -> bool {
