@@ -33,9 +33,13 @@ fn specs<'a>(state: &'a State, container: &'a Container) -> Vec<(&'a Service, &'
 
 /// Whether the container's host can be reached from it.
 pub fn has_host_access(state: &State, container: &Container) -> bool {
+    reaches_host(state, container, &specs(state, container))
+}
+
+fn reaches_host(state: &State, container: &Container, specs: &[(&Service, &ServiceSpec)]) -> bool {
     container.runtime == RuntimeKind::Process
         || !state.services.contains_key(&container.service_id)
-        || specs(state, container).into_iter().any(|(service, spec)| host_access::is_needed_by(state, service, spec))
+        || specs.iter().any(|(service, spec)| host_access::is_needed_by(state, service, spec))
 }
 
 /// `routes` returns the references of the HTTP routes of the container's stack. `what` names the operation in the error.
@@ -46,9 +50,10 @@ pub fn require(
     routes: &dyn Fn() -> Vec<Reference>,
     what: &str,
 ) -> Result<(), Denied> {
-    for (service, spec) in specs(state, container) {
+    let specs = specs(state, container);
+    for &(service, spec) in &specs {
         caller.require_identity_of(state, service.id)?;
         admission::require_deployable(caller, state, (service, spec), routes, what)?;
     }
-    if has_host_access(state, container) { require_host(caller, state, what) } else { Ok(()) }
+    if reaches_host(state, container, &specs) { require_host(caller, state, what) } else { Ok(()) }
 }

@@ -64,7 +64,10 @@ impl Environments {
         for named in self.default.state().environments.values() {
             let store = EtcdStore::open(source.clone(), &named.id.to_string());
             // An environment with an unrelated key is a new one that has reused the ID.
-            let is_same = |fleet: &Arc<Fleet>| vault(&store).is_ok_and(|stored| stored.is_related(&fleet.vault));
+            let is_same = |fleet: &Arc<Fleet>| {
+                store.secrets_key() == Some(fleet.vault.key_file_text())
+                    || vault(&store).is_ok_and(|stored| stored.is_related(&fleet.vault))
+            };
             let known = self.others().get(&named.id).cloned().filter(is_same);
             match known {
                 Some(fleet) if fleet.state().revision == store.revision() => {}

@@ -34,7 +34,8 @@ impl Fleet {
 
     fn show(&self, mut state: State) {
         // The key is read after the state, so it is at least as new.
-        let stored = self.store().shared_key().and_then(|text| Vault::parse(&text));
+        let changed = self.store().shared_key().filter(|text| *text != self.vault.key_file_text());
+        let stored = changed.and_then(|text| Vault::parse(&text));
         if let Some(stored) = stored.filter(|stored| stored.is_related(&self.vault)) {
             self.vault.adopt(&stored);
         }

@@ -52,7 +52,11 @@ pub fn compile(state: &State) -> Compiled {
 /// The IDs of each limited key's service and of another service that its labels would connect it to, if that were shared.
 pub fn skipped_matches(state: &State) -> BTreeSet<(u32, u32)> {
     let skipped = RefCell::default();
-    if state.services.values().any(|service| service.is_fully_confined) {
+    let policies = state.services.values().map(|service| &service.spec.policy);
+    let mut rules = policies.flat_map(|policy| policy.ingress.iter().chain(&policy.egress).flatten());
+    let can_match_labels = state.fleet.policy.as_ref().is_some_and(|policy| !policy.rules.is_empty())
+        || rules.any(|rule| rule.selector.is_some());
+    if can_match_labels && state.services.values().any(|service| service.is_fully_confined) {
         remuda_policy::compile_within(&model(state), &Confinement { state, skipped: Some(&skipped) });
     }
     skipped.into_inner()
