@@ -7,11 +7,12 @@ mod open;
 mod process;
 mod public_tls;
 mod roles;
+mod stdout;
 mod tasks;
 mod user_checks;
 
 use std::fs;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -126,13 +127,14 @@ pub struct Ready {
     pub key_path: PathBuf,
 }
 
-/// Runs the server until SIGTERM or SIGINT; prints the start message. On a terminal, its last line is the join command.
+/// Runs the server until SIGTERM or SIGINT; prints the start message. Its last line is the join command, unless
+/// the output goes to the journal or to a container's log.
 pub async fn run(mut options: ServerOptions) -> anyhow::Result<()> {
     let ready = options.ready.take();
     let Server { ready: started, environments, process } = start(options).await?;
     // They would stay in memory after a change of role.
     drop(environments);
-    println!("{}", start_message(&started, io::stdout().is_terminal()));
+    println!("{}", start_message(&started, stdout::is_collected()));
     Watchdog::of_environment().ready();
     if let Some(ready) = ready {
         // The caller may not care.
@@ -344,10 +346,9 @@ async fn prepare(fleet: &Arc<Fleet>, key_path: &Path) -> anyhow::Result<String> 
     }
 }
 
-/// Any output other than a terminal is a log, which must not contain the join token.
-fn start_message(ready: &Ready, is_terminal: bool) -> String {
+fn start_message(ready: &Ready, omits_token: bool) -> String {
     let until = remuda_api::moment::rfc3339_seconds(now_ms() + START_TOKEN_TTL.as_millis() as u64);
-    let join = if ready.token.is_empty() || !is_terminal {
+    let join = if ready.token.is_empty() || omits_token {
         "To add a host, run `remuda token create`. `remuda servers` shows the servers and their leader.".to_owned()
     } else {
         let command = join_command(&ready.token, &ready.address);

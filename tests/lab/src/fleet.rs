@@ -208,15 +208,11 @@ fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     state.ca = Some(first.data_dir.join("ca.pem"));
     state.key_file = Some(first.data_dir.join("admin.key"));
     state.server = Some(Server { pid, netns: first.netns.clone(), data_dir: first.data_dir.clone(), argv });
-    let join = wait_for("the server creates a join token", READY_LIMIT, || {
+    let join = wait_for("the server prints its join line", READY_LIMIT, || {
         if let Err(ended) = still_runs(&state.hosts[0]) {
             return Ok(Some(Err(ended)));
         }
-        if !fs::read_to_string(state.hosts[0].data_dir.join(LOG))?.contains("To add a host") {
-            return Ok(None);
-        }
-        let printed = remuda(state, &["token", "create", "--uses", &state.hosts.len().to_string()])?;
-        Ok(join_line(&printed).map(Ok))
+        Ok(join_line(&fs::read_to_string(state.hosts[0].data_dir.join(LOG))?).map(Ok))
     });
     let join =
         join.and_then(|join| join).or_else(|error| bail!("{error:#}\n{}", last_log(&state.hosts[0].data_dir, 20)))?;
@@ -279,17 +275,12 @@ fn node_id(value: &Value) -> Option<u32> {
 }
 
 fn list_hosts(state: &State) -> Result<Vec<Value>> {
-    Ok(serde_json::from_str(&remuda(state, &["hosts", "-o", "json"])?)?)
-}
-
-/// The standard output of a command that succeeds.
-fn remuda(state: &State, args: &[&str]) -> Result<String> {
     let program = &state.hosts.first().context("a lab has hosts")?.argv[0];
-    let out = Command::new(program).args(args).envs(state.env()).stdin(Stdio::null()).output()?;
+    let out = Command::new(program).args(["hosts", "-o", "json"]).envs(state.env()).stdin(Stdio::null()).output()?;
     if !out.status.success() {
-        bail!("remuda {}: {}", args.join(" "), String::from_utf8_lossy(&out.stderr).trim());
+        bail!("remuda hosts: {}", String::from_utf8_lossy(&out.stderr).trim());
     }
-    Ok(String::from_utf8(out.stdout)?)
+    Ok(serde_json::from_slice(&out.stdout)?)
 }
 
 /// The process behind `server` or a host's name.
