@@ -11,6 +11,7 @@ use remuda_decide::state::State;
 
 use crate::compiler::Cache;
 use crate::entry::{Entry, Source, Standing};
+use crate::service::{VERSION_VARIABLE, proxy};
 use crate::table::Table;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -80,7 +81,18 @@ fn shows_later_release(state: &State) -> bool {
         || settings.entry_points.values().any(|kind| kind != "http" && kind != "https")
         || state.stacks.values().any(|stack| stack.encrypted_source.is_some() || !stack.deployments.is_empty())
         || state.services.values().any(|one| one.docker.is_some() || one.image_port.is_some())
-        || state.nodes.values().any(|node| node.facts.product_version.starts_with("0.2."))
+        || versions(state).any(|version| version.starts_with("0.2."))
+}
+
+/// The releases that agents and servers are known to have run. Agents can be upgraded before the servers, but the
+/// revisions of the proxy keep their earlier versions.
+fn versions(state: &State) -> impl Iterator<Item = &str> {
+    let agents = state.nodes.values().map(|node| &node.facts.product_version);
+    let revisions = proxy(state).into_iter().flat_map(|proxy| &proxy.history);
+    let earlier_agents = revisions.filter_map(|revision| revision.spec.environment.get(VERSION_VARIABLE));
+    let starts = state.events.iter().filter(|event| event.kind == EventKind::ServerStarted.name());
+    let servers = starts.filter_map(|event| event.message.strip_prefix("version "));
+    agents.chain(earlier_agents).map(String::as_str).chain(servers)
 }
 
 /// Records the routers that `table` does not serve. One awaits consent for as long as its service exists,

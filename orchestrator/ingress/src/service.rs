@@ -21,7 +21,7 @@ use crate::table::Table;
 use crate::{acme, consent, entry, outdated};
 
 /// Changing this variable replaces the proxies, which is how they follow an upgrade of the agents.
-const VERSION_VARIABLE: &str = "REMUDA_AGENT_VERSION";
+pub(crate) const VERSION_VARIABLE: &str = "REMUDA_AGENT_VERSION";
 /// The proxy answers `/healthz` here once it has its routes.
 pub(crate) const HEALTH_PORT: u16 = 8442;
 /// A proxy that is being replaced asks its clients to reconnect for this long, and then gets SIGTERM.

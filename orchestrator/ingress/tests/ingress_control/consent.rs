@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use remuda_api::event::EventKind;
 use remuda_api::ingress::IngressSettings;
 use remuda_decide::state::{DisabledRouters, Node};
 use remuda_ingress::{consent, service};
@@ -28,6 +29,16 @@ impl Fleet {
     fn upgrade(&mut self, record: DisabledRouters) {
         Arc::make_mut(&mut self.state.ingress).disabled_routers = record;
         consent::review(&mut self.state, &self.cache, NOW_MS);
+        let table = self.table();
+        service::follow(&mut self.state, &table, CONTEXT).unwrap();
+    }
+
+    fn run_agent(&mut self, version: &str) {
+        let mut node = Node { id: 1, ..Node::default() };
+        node.facts.product_version = version.into();
+        node.facts.features = vec![remuda_api::ingress::FEATURE.into(), remuda_routes::FEATURE.into()];
+        self.state.nodes.insert(1, Arc::new(node));
+        self.state.revision += 1;
         let table = self.table();
         service::follow(&mut self.state, &table, CONTEXT).unwrap();
     }
@@ -67,15 +78,26 @@ fn routers_that_0_1_0_disabled_stay_disabled_until_they_are_activated() {
 #[test]
 fn routers_that_0_2_0_served_stay_active_unless_the_proxy_had_no_such_target() {
     let mut fleet = fleet();
-    let mut node = Node { id: 1, ..Node::default() };
-    node.facts.product_version = "0.2.0".into();
-    node.facts.features = vec![remuda_api::ingress::FEATURE.into(), remuda_routes::FEATURE.into()];
-    fleet.state.nodes.insert(1, Arc::new(node));
+    fleet.run_agent("0.2.0");
     fleet.upgrade(DisabledRouters::default());
     assert_eq!(fleet.served().len(), 5);
     Arc::make_mut(&mut fleet.state.ingress).targets.clear();
     fleet.upgrade(DisabledRouters::default());
     assert_eq!(fleet.served(), [""; 0]);
+}
+
+#[test]
+fn routers_that_0_2_0_served_stay_active_if_the_agents_are_upgraded_first() {
+    for (agents, server, served) in [("0.2.0", None, 5), ("0.1.0", Some("0.2.0"), 5), ("0.1.0", Some("0.1.0"), 1)] {
+        let mut fleet = fleet();
+        if let Some(server) = server {
+            fleet.state.record(NOW_MS, EventKind::ServerStarted, "server", format!("version {server}"));
+        }
+        fleet.run_agent(agents);
+        fleet.run_agent("0.3.0");
+        fleet.upgrade(DisabledRouters::default());
+        assert_eq!(fleet.served().len(), served, "{agents} {server:?}");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use remuda_tests::crowd::Crowd;
 use remuda_tests::probe::Connects;
 use remuda_tests::stack::Fleet;
 
-use super::protected::{AGENTS, SERVERS, pids, upgrade};
+use super::protected::{AGENTS, SERVERS, pids, router_error, upgrade};
 use super::{assert_not_restarted, installed_release, replace};
 use crate::{BACKEND, LIMIT};
 
@@ -14,6 +14,7 @@ fn upgrade_in_order(name: &str, order: [[&str; 3]; 2]) {
     upgrade("ab5e4d23", name, order, |crowd| {
         // A server of this release waits for every agent before it replaces the proxies, so agents connect at once.
         assert!(!crowd.fleet.lab.log("h2", 100_000).contains("upgrading the dataplane before connecting"));
+        assert_eq!(router_error(&crowd.fleet), "");
     });
 }
 

@@ -24,7 +24,13 @@ fn site() -> String {
   page:
     command: [{:?}, '8000']
     expose: [8000]
-    deploy: {{replicas: 2}}
+    deploy:
+      replicas: 2
+      labels:
+        traefik.enable: 'true'
+        traefik.http.routers.admin.rule: Host(`admin.test`)
+        traefik.http.routers.admin.middlewares: prefix
+        traefik.http.middlewares.prefix.addprefix.prefix: /admin
     x-remuda:
       health_check: {{port: 8000, interval: 500, healthy_threshold: 1}}
       http: [{{host: load.test, tls: false}}]
@@ -38,6 +44,13 @@ pub fn pids(fleet: &Fleet, of_ingress: bool) -> BTreeMap<String, u32> {
     let all = fleet.containers().unwrap().into_iter().filter(|one| (one["stack"] == INGRESS) == of_ingress);
     let running = all.filter(|one| one["state"] == "running");
     running.map(|one| (text(&one, "name").to_owned(), one["pid"].as_u64().unwrap() as u32)).collect()
+}
+
+/// Why the site's Traefik router is disabled, or an empty text. Only releases from 0.2.0 on know its middleware.
+pub fn router_error(fleet: &Fleet) -> String {
+    let routes = fleet.list(&["routes"]).unwrap();
+    let router = routes.iter().find(|route| route["name"] == "site/page@admin").expect("the router is listed");
+    router["error"].as_str().unwrap_or_default().to_owned()
 }
 
 fn assert_protected(crowd: &Crowd, stranger: &str, when: &str) {
