@@ -8,10 +8,9 @@ use std::sync::Arc;
 use remuda_api::access::Role;
 use remuda_api::blob::Content;
 use remuda_api::event::EventKind;
-use remuda_api::rotation::ServerKey;
 
 use super::{CLOCK_REVISION_MIN, Key, inventory};
-use crate::state::{Exposure, Inventory, Member, Restore, ServerRecord, State, User};
+use crate::state::{Inventory, Member, Restore, ServerKeys, ServerRecord, State, User};
 use crate::table::{Map, RestoreRule, Stored, Summary};
 
 /// Whether the restored state has any access rights.
@@ -38,10 +37,13 @@ pub fn take_from(state: &mut State, backup: &State, newer: &State, is_store: boo
     if identity(newer) != identity(backup) || newer.revision < backup.revision {
         return;
     }
-    expose_keys(state, backup, newer);
-    // The result of another restore, such as a rehearsal, lacks keys that were never revoked.
-    if newer.restore.restored_ms == backup.restore.restored_ms && newer.revision > state.restore.revocations.generation
-    {
+    // The result of another restore, such as a rehearsal, lacks keys that were never revoked, and lists all servers of
+    // its backup as removed.
+    let is_successor = newer.restore.restored_ms == backup.restore.restored_ms;
+    let is_removed = |one: &&ServerRecord| is_successor && newer.fleet.removed_servers.contains(&one.secret_digest);
+    backup.fleet.servers.iter().filter(is_removed).for_each(|server| state.expose_restored_keys(server));
+    newer.authority.keys.exposures.iter().for_each(|exposure| expose_to(state, &exposure.server));
+    if is_successor && newer.revision > state.restore.revocations.generation {
         apply(state, &inventory::of(newer), now_ms);
         let known = &mut Arc::make_mut(&mut state.restore).revocations;
         known.generation = known.generation.max(newer.revision);
@@ -49,22 +51,8 @@ pub fn take_from(state: &mut State, backup: &State, newer: &State, is_store: boo
     }
 }
 
-/// The backup's keys are in use again, so the servers that were removed after it know them.
-fn expose_keys(state: &mut State, backup: &State, newer: &State) {
-    // Another restore lists all servers of its backup as removed.
-    let is_successor = newer.restore.restored_ms == backup.restore.restored_ms;
-    let is_removed = |one: &&ServerRecord| is_successor && newer.fleet.removed_servers.contains(&one.secret_digest);
-    let removed = backup.fleet.servers.iter().filter(is_removed);
-    let named = |exposure: &Exposure| ServerRecord { name: exposure.server.clone(), ..ServerRecord::default() };
-    for server in removed.cloned().chain(newer.authority.keys.exposures.iter().map(named)) {
-        if state.authority.keys.exposures.iter().all(|known| known.server != server.name) {
-            state.expose_keys(&server);
-            // A restored server has no etcd.
-            if let Some(added) = Arc::make_mut(&mut state.authority).keys.exposures.last_mut() {
-                added.keys.remove(&ServerKey::Etcd);
-            }
-        }
-    }
+fn expose_to(state: &mut State, server: &str) {
+    state.expose_restored_keys(&ServerRecord { name: server.into(), ..ServerRecord::default() });
 }
 
 /// Notes the inventory of a host that has this generation. Returns whether it is newer than all evidence so far.
@@ -102,6 +90,9 @@ pub(super) fn apply(state: &mut State, newer: &Inventory, now_ms: u64) {
         let message = format!("{name} was revoked or limited after the backup, and that applies again");
         state.record(now_ms, EventKind::StoreResynced, "server", message);
     }
+    // The backup's keys are in use again, so the servers that were removed after it know them.
+    let changed = newer.keys().filter(|name| newer.get(*name) != after.get(*name));
+    changed.filter_map(|name| name.strip_prefix(ServerKeys::REMOVAL_TITLE)).for_each(|server| expose_to(state, server));
 }
 
 #[derive(Clone, Copy)]

@@ -70,6 +70,9 @@ impl Stored for Authority {
                 Some("the keys of the rotated CA".into()),
             )
         }),
-        restore: RestoreRule::Reported(|_, authority| Summary::of("the fleet's CA".into(), &authority.step)),
+        restore: RestoreRule::Reported(|_, authority| {
+            let ca = Summary::of("the fleet's CA".into(), &authority.step);
+            ca.into_iter().chain(authority.keys.summaries()).collect()
+        }),
     };
 }

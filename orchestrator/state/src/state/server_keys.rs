@@ -8,9 +8,12 @@ use remuda_api::rotation::{EtcdPhase, ServerKey};
 use serde::{Deserialize, Serialize};
 
 use super::{ServerRecord, State};
+use crate::table::Summary;
 
 /// Older entries are dropped. The rotation that clears a newer one also replaces their keys.
 const EXPOSURES_MAX: usize = 16;
+/// Far more names than a fleet removes between two backups.
+const REMOVALS_MAX: usize = 256;
 /// The name of the administrator key that a fleet's first server creates.
 const FIRST_KEY_NAME: &str = "admin";
 
@@ -29,6 +32,8 @@ pub struct ServerKeys {
     pub etcd: EtcdRotation,
     /// Oldest first.
     pub exposures: Vec<Exposure>,
+    /// How often a server of each name was removed. It outlasts a rotation, because a restore can undo that.
+    removals: BTreeMap<String, u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -71,6 +76,13 @@ pub struct Exposure {
 }
 
 impl ServerKeys {
+    /// The start of the name of a removal in the inventory. The server's name follows.
+    pub const REMOVAL_TITLE: &str = "the removal of server ";
+
+    pub(super) fn summaries(&self) -> impl Iterator<Item = Summary> {
+        self.removals.iter().flat_map(|(name, count)| Summary::of(format!("{}{name}", Self::REMOVAL_TITLE), count))
+    }
+
     pub(super) fn is_unused(&self) -> bool {
         *self == ServerKeys::default()
     }
@@ -115,6 +127,17 @@ impl ServerKeys {
 impl State {
     /// Records that a server has left with all keys. Call it after its administrator key was revoked, if it is.
     pub fn expose_keys(&mut self, server: &ServerRecord) {
+        self.expose(server, ServerKey::ALL.into());
+    }
+
+    /// Records that a server that was removed after the backup knows the restored keys. Those of etcd are not restored.
+    pub fn expose_restored_keys(&mut self, server: &ServerRecord) {
+        if self.authority.keys.exposures.iter().all(|known| known.server != server.name) {
+            self.expose(server, [ServerKey::Secrets, ServerKey::Ca].into());
+        }
+    }
+
+    fn expose(&mut self, server: &ServerRecord, known: BTreeSet<ServerKey>) {
         let is_own = |digest: &str, name: &str, created_ms: u64| match server.key_digest.as_str() {
             "" => name == FIRST_KEY_NAME && created_ms <= server.created_ms,
             own => digest == own,
@@ -129,8 +152,12 @@ impl State {
             let oldest = keys.exposures.iter().position(|earlier| earlier.api_key.is_empty());
             keys.exposures.remove(oldest.unwrap_or_default());
         }
+        if keys.removals.len() >= REMOVALS_MAX {
+            keys.removals.pop_first();
+        }
         let server = server.name.clone();
-        keys.exposures.push(Exposure { server, keys: ServerKey::ALL.into(), api_key, replacing: BTreeSet::new() });
+        *keys.removals.entry(server.clone()).or_default() += 1;
+        keys.exposures.push(Exposure { server, keys: known, api_key, replacing: BTreeSet::new() });
     }
 
     /// The name of the removed server's administrator key, if that is still valid.

@@ -92,7 +92,8 @@ fn check_lost_changes(state: &State, findings: &mut Findings) {
         findings.add(ProblemKind::ChangesLost, Warning, "", &message, fix.into());
     }
     if restore::revocations::needs_review(state) {
-        let fix = "review `remuda key ls`, `user ls`, `member ls` and `hook ls`, then run `remuda resync keep --all`";
+        let fix = "review `remuda key ls`, `user ls`, `member ls` and `hook ls`, and run `remuda ca rotate --all` if \
+                   you have since removed a server or rotated a key; then run `remuda resync keep --all`";
         let message = "the server was restored, and access that was revoked after the backup may be valid again";
         findings.add(ProblemKind::ChangesLost, Warning, "", message, fix.into()).part("keys");
     }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use remuda_api::access::{MemberKind, Role};
 use remuda_api::blob::Content;
+use remuda_api::rotation::ServerKey;
 use remuda_decide::restore::revocations::needs_review;
 use remuda_decide::restore::{self, inventory};
-use remuda_decide::state::{Member, State, Token, User};
+use remuda_decide::state::{Member, ServerRecord, State, Token, User};
 
 use super::tables::{add_key, lost};
 use super::world::World;
@@ -112,4 +113,27 @@ fn without_newer_state_the_keys_need_a_review_and_a_late_host_still_revokes() {
     assert!(!needs_review(&world.state) && world.state.keys.contains_key("1"));
     world.reconnect(&[late]);
     assert!(world.state.keys.is_empty());
+}
+
+#[test]
+fn the_hosts_show_a_server_that_was_removed_after_the_backup_although_its_keys_were_rotated() {
+    let remove_and_rotate = |state: &mut State, name: &str| {
+        state.expose_keys(&ServerRecord { name: name.into(), ..ServerRecord::default() });
+        let keys = &mut Arc::make_mut(&mut state.authority).keys;
+        for key in ServerKey::ALL {
+            keys.begin(key);
+            keys.finish(key);
+        }
+    };
+    let mut world = World::new(1);
+    world.change(|state, _| remove_and_rotate(state, "earlier"));
+    let backup = world.backup();
+    world.change(|state, _| remove_and_rotate(state, "later"));
+    world.settle();
+    world.restore(&backup);
+    world.reconnect(&[1]);
+    let exposures = world.state.authority.keys.exposures.iter();
+    let exposed: Vec<_> = exposures.map(|one| (one.server.as_str(), Vec::from_iter(one.keys.clone()))).collect();
+    assert_eq!(exposed, [("later", vec![ServerKey::Secrets, ServerKey::Ca])]);
+    assert_eq!(lost(&world), [""; 0]);
 }
