@@ -165,6 +165,12 @@ async fn rotate(request: Rotate, wait: &WaitArgs, client: &Client) -> Result<CaS
             "The secrets keys were rotated. Take a new backup with `remuda backup FILE`, and replace copies of secrets.key."
         );
     }
+    if request.keys.contains(&ServerKey::Secrets) && !wait.quiet {
+        errln!(
+            "warning: the key that derives the versions of secrets stays. With an old secrets.key and the version of a \
+             secret, an attacker can test guesses of its value, so replace leaked secrets with long random values."
+        );
+    }
     Ok(status)
 }
 
