@@ -29,7 +29,7 @@ const OBJECTS: [(&str, &[&str]); 17] = [
     ("providers/{name}", &["corp", "directory"]),
     ("registries/{address}", &[super::peers::REGISTRY]),
     ("secrets/{name}", &["shop_word", "by-hand"]),
-    ("services/{stack}/{service}", &["shop/web", "blog/web", "remuda/ingress"]),
+    ("services/{stack}/{service}", &["shop/web", "blog/web", "remuda-ingress/proxy"]),
     ("revisions/{revision}", &["1"]),
     ("stacks/{stack}", &["shop", "blog"]),
     ("users/{name}", &["ann"]),
