@@ -3,6 +3,7 @@
 //!
 //! Each module imports only those above it:
 //! - [`packet`]: packet access, headers, parsing, NAT and verdicts
+//! - `parsed`: the boundaries between parsing, deciding and forwarding
 //! - [`tables`]: the map look-ups, as traits
 //! - [`conntrack`]: per-flow state, fragments and connection rate limits
 //! - [`lb`]: frontends, backends and load-balancing algorithms
@@ -17,7 +18,7 @@
 //! Rules the verifier and LLVM taught, each paid for (`shared/prototypes/pipeline/NOTES.md`):
 //! 1. Headers have alignment 1 and are read through accessors; they never travel by value.
 //! 2. `inline(always)` on every function here, but only for BPF: on the host it yields megabytes of code.
-//!    An out-of-line seam takes `&mut hook` and returns a scalar.
+//!    Only the boundaries of `parsed` are function calls.
 //! 3. No slices of the packet, no panics, no `dyn`; checked or wrapping arithmetic on what a packet says.
 //! 4. Enums used as errors are `repr(u32)`.
 //! 5. One map per address width.
@@ -33,6 +34,8 @@ pub mod lb;
 pub(crate) mod netpolicy;
 pub mod overlay;
 pub mod packet;
+#[doc(hidden)]
+pub mod parsed;
 pub mod pipeline;
 pub mod tables;
 #[cfg(not(target_arch = "bpf"))]
@@ -45,3 +48,5 @@ pub use packet::{hook, ipv6, nat, parse, verdict, width};
 pub use pipeline::{stages, xdp};
 #[cfg(not(target_arch = "bpf"))]
 pub use userspace::{explain, host, live, model};
+#[doc(hidden)]
+pub use {netpolicy::decide::Undecided, pipeline::published::Arrival};

@@ -7,17 +7,19 @@ mod bpf;
 #[cfg(target_arch = "bpf")]
 mod entry {
     use crate::bpf::{
-        failed, log,
+        failed,
+        fib::TC_ACT_SHOT,
+        log,
         maps::Maps,
         open,
         skb::{Skb, TC_ACT_UNSPEC},
-        sock, xdp_md,
+        sock, subprograms, xdp_md,
     };
     use aya_ebpf::{
         macros::{btf_tracepoint, cgroup_sock, cgroup_sock_addr, classifier, xdp},
         programs::{BtfTracePointContext, SockAddrContext, SockContext, TcContext, XdpContext},
     };
-    use remuda_abi::log::Hook;
+    use remuda_abi::{log::Hook, stage::Stage};
     use remuda_ebpf::{hook::Bytes, pipeline, stages, verdict::Verdict};
 
     #[classifier]
@@ -32,14 +34,6 @@ mod entry {
     #[inline(always)]
     pub fn uplink_xdp(c: XdpContext) -> u32 {
         xdp_md::uplink(&c)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_ingress(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        log::begin(p.0, Hook::UplinkIngress);
-        let v = pipeline::uplink_ingress(&mut p, &Maps);
-        p.conclude(v)
     }
     #[classifier]
     #[inline(always)]
@@ -86,205 +80,43 @@ mod entry {
         log::begin(p.0, hook);
         p.conclude(v)
     }
-    #[classifier]
-    #[inline(always)]
-    pub fn endpoint_rare(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::endpoint_rare(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_rare(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_rare(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_chance(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_chance(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_chance_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_chance_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_asked(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_asked(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_source(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_source(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn endpoint_dns(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        match stages::endpoint_dns(&mut p, &Maps) {
-            // Only containers are answered here, so it need not pass the veth and its queue once more.
-            Verdict::Answer => p.conclude(Verdict::Endpoint { ifindex: p.ifindex() }),
-            v => p.conclude(v),
-        }
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn endpoint_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::endpoint_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_ingress_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_ingress_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_egress_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_egress_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn tunnel_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::tunnel_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn handed_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::handed_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn handed_rare_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::handed_rare_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn endpoint_icmp(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::endpoint_icmp(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_icmp(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_icmp(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_egress_rare(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_egress_rare(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn refuse(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        // It is told as it came, before it becomes its own answer.
-        let dropped = p.drop(stages::refused_for(&p));
-        match stages::refuse(&mut p, &Maps) {
-            Verdict::Drop(_) => log::end_tc(p.0, dropped),
-            v => p.conclude(v),
-        }
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn endpoint_rare_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::endpoint_rare_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_rare_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_rare_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn outside_rare_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::outside_rare_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn endpoint_icmp_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::endpoint_icmp_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn uplink_icmp_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::uplink_icmp_v6(&mut p, &Maps);
-        p.conclude(v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn refuse_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let dropped = p.drop(stages::refused_for(&p));
-        match stages::refuse_v6(&mut p, &Maps) {
-            Verdict::Drop(_) => log::end_tc(p.0, dropped),
-            v => p.conclude(v),
-        }
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn policy_decide(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::policy_decide(&mut p, &Maps);
-        crate::bpf::netpolicy::conclude(&mut p, v)
-    }
-    #[classifier]
-    #[inline(always)]
-    pub fn policy_decide_v6(c: TcContext) -> i32 {
-        let mut p = Skb::new(&c);
-        let v = stages::policy_decide_v6(&mut p, &Maps);
-        crate::bpf::netpolicy::conclude(&mut p, v)
-    }
-    /// Defines a program for each stage that only runs the function of the same name in [`stages`].
-    macro_rules! plain_stages {
-        ($($name:ident),*) => { $(
+
+    macro_rules! define {
+        ($($(#[$doc:meta])* $stage:ident = $index:literal, $program:ident, $constant:ident, $flags:tt;)*) => { $(
             #[classifier]
             #[inline(always)]
-            pub fn $name(c: TcContext) -> i32 {
+            pub fn $program(c: TcContext) -> i32 {
                 let mut p = Skb::new(&c);
-                let v = stages::$name(&mut p, &Maps);
-                p.conclude(v)
+                begin_stage(&p, Stage::$stage);
+                if const { subprograms::has(Stage::$stage) } {
+                    return subprograms::run(&mut p, Stage::$stage);
+                }
+                let v = stages::$program(&mut p, &Maps);
+                end_stage(&mut p, Stage::$stage, v)
             }
         )* };
     }
-    plain_stages!(uplink_guarded, uplink_guarded_v6, policy_check, policy_check_v6);
-    plain_stages!(native_send, native_receive, native_send_v6, native_receive_v6, send_over_v6, receive_over_v6);
+    remuda_abi::stage_table!(define);
+
+    #[inline(always)]
+    fn begin_stage(p: &Skb, stage: Stage) {
+        match stage {
+            Stage::UplinkIngress => log::begin(p.0, Hook::UplinkIngress),
+            // The packet is sampled as it arrived, before it becomes its own response.
+            Stage::Refuse | Stage::RefuseV6 => _ = p.drop(stages::refused_for(p)),
+            _ => {}
+        }
+    }
+    #[inline(always)]
+    fn end_stage(p: &mut Skb, stage: Stage, v: Verdict) -> i32 {
+        match (stage, v) {
+            (Stage::Refuse | Stage::RefuseV6, Verdict::Drop(_)) => log::end_tc(p.0, TC_ACT_SHOT),
+            // Only containers are answered here, so it need not pass the veth and its queue once more.
+            (Stage::EndpointDns, Verdict::Answer) => p.conclude(Verdict::Endpoint { ifindex: p.ifindex() }),
+            _ => p.conclude(v),
+        }
+    }
+
     #[classifier]
     #[inline(always)]
     pub fn log_tc(c: TcContext) -> i32 {
@@ -295,34 +127,42 @@ mod entry {
         log::write_xdp(&c)
     }
     #[cgroup_sock_addr(connect4)]
+    #[inline(always)]
     pub fn connect4(c: SockAddrContext) -> i32 {
         sock::connect(&c, sock::V4)
     }
     #[cgroup_sock_addr(connect6)]
+    #[inline(always)]
     pub fn connect6(c: SockAddrContext) -> i32 {
         sock::connect(&c, sock::V6)
     }
     #[cgroup_sock_addr(sendmsg4)]
+    #[inline(always)]
     pub fn sendmsg4(c: SockAddrContext) -> i32 {
         sock::sendmsg(&c, sock::V4)
     }
     #[cgroup_sock_addr(sendmsg6)]
+    #[inline(always)]
     pub fn sendmsg6(c: SockAddrContext) -> i32 {
         sock::sendmsg(&c, sock::V6)
     }
     #[cgroup_sock_addr(recvmsg4)]
+    #[inline(always)]
     pub fn recvmsg4(c: SockAddrContext) -> i32 {
         sock::recvmsg(&c, sock::V4)
     }
     #[cgroup_sock_addr(recvmsg6)]
+    #[inline(always)]
     pub fn recvmsg6(c: SockAddrContext) -> i32 {
         sock::recvmsg(&c, sock::V6)
     }
     #[cgroup_sock_addr(getpeername4)]
+    #[inline(always)]
     pub fn getpeername4(c: SockAddrContext) -> i32 {
         sock::getpeername(&c, sock::V4)
     }
     #[cgroup_sock_addr(getpeername6)]
+    #[inline(always)]
     pub fn getpeername6(c: SockAddrContext) -> i32 {
         sock::getpeername(&c, sock::V6)
     }

@@ -109,6 +109,7 @@ pub mod map {
     pub const KEY6: &str = "KEY6";
     pub const ENTRY6: &str = "ENTRY6";
     pub const FIB: &str = "FIB";
+    pub const SCRATCH: &str = "SCRATCH";
     pub const TOLD_WAYS: &str = "TOLD_WAYS";
     pub const CLOCK: &str = "CLOCK";
     /// LRU hash: [`crate::flow::FragmentKey`] -> [`crate::flow::Fragment`].
@@ -225,6 +226,7 @@ pub mod map {
         KEY6,
         ENTRY6,
         FIB,
+        SCRATCH,
         TOLD_WAYS,
         CLOCK,
         POLICY_IDS,
@@ -261,8 +263,6 @@ pub mod global {
 pub mod program {
     /// tc, ingress of every endpoint's host-side veth, and of `remuda0`'s peer.
     pub const ENDPOINT: &str = "endpoint";
-    /// tc, ingress of every uplink.
-    pub const UPLINK_INGRESS: &str = "uplink_ingress";
     /// XDP, every uplink that takes it.
     pub const UPLINK_XDP: &str = "uplink_xdp";
     /// tc, egress of every uplink.
@@ -273,42 +273,15 @@ pub mod program {
     /// tc, on the WireGuard devices of an encrypted fleet. They are loaded only there.
     pub const WIREGUARD_INGRESS: &str = "wireguard_ingress";
     pub const WIREGUARD_EGRESS: &str = "wireguard_egress";
-    /// tc, never attached: the stages of [`crate::stage::Stage`].
-    pub const ENDPOINT_RARE: &str = "endpoint_rare";
-    pub const UPLINK_RARE: &str = "uplink_rare";
-    pub const ENDPOINT_V6: &str = "endpoint_v6";
-    pub const UPLINK_INGRESS_V6: &str = "uplink_ingress_v6";
-    pub const UPLINK_EGRESS_V6: &str = "uplink_egress_v6";
-    pub const TUNNEL_V6: &str = "tunnel_v6";
-    pub const HANDED_V6: &str = "handed_v6";
-    pub const HANDED_RARE_V6: &str = "handed_rare_v6";
-    pub const UPLINK_CHANCE: &str = "uplink_chance";
-    pub const UPLINK_CHANCE_V6: &str = "uplink_chance_v6";
-    pub const UPLINK_ASKED: &str = "uplink_asked";
-    pub const ENDPOINT_ICMP: &str = "endpoint_icmp";
-    pub const UPLINK_ICMP: &str = "uplink_icmp";
-    pub const UPLINK_EGRESS_RARE: &str = "uplink_egress_rare";
-    pub const REFUSE: &str = "refuse";
-    pub const ENDPOINT_RARE_V6: &str = "endpoint_rare_v6";
-    pub const UPLINK_RARE_V6: &str = "uplink_rare_v6";
-    pub const ENDPOINT_ICMP_V6: &str = "endpoint_icmp_v6";
-    pub const UPLINK_ICMP_V6: &str = "uplink_icmp_v6";
-    pub const REFUSE_V6: &str = "refuse_v6";
-    pub const UPLINK_SOURCE: &str = "uplink_source";
-    pub const UPLINK_GUARDED: &str = "uplink_guarded";
-    pub const UPLINK_GUARDED_V6: &str = "uplink_guarded_v6";
-    pub const OUTSIDE_RARE_V6: &str = "outside_rare_v6";
-    pub const ENDPOINT_DNS: &str = "endpoint_dns";
-    pub const POLICY_CHECK: &str = "policy_check";
-    pub const POLICY_DECIDE: &str = "policy_decide";
-    pub const POLICY_CHECK_V6: &str = "policy_check_v6";
-    pub const POLICY_DECIDE_V6: &str = "policy_decide_v6";
-    pub const NATIVE_SEND: &str = "native_send";
-    pub const NATIVE_RECEIVE: &str = "native_receive";
-    pub const NATIVE_SEND_V6: &str = "native_send_v6";
-    pub const NATIVE_RECEIVE_V6: &str = "native_receive_v6";
-    pub const SEND_OVER_V6: &str = "send_over_v6";
-    pub const RECEIVE_OVER_V6: &str = "receive_over_v6";
+    macro_rules! define {
+        ($($(#[$doc:meta])* $stage:ident = $index:literal, $program:ident, $constant:ident, $flags:tt;)*) => {
+            $(
+                /// tc: a [stage](crate::stage::Stage). Only `uplink_ingress` is also attached, to every uplink.
+                pub const $constant: &str = stringify!($program);
+            )*
+        };
+    }
+    crate::stage_table!(define);
     /// tc and XDP, never attached: they write the decision log and are loaded only if it is on.
     pub const LOG_TC: &str = "log_tc";
     pub const LOG_XDP: &str = "log_xdp";

@@ -1,7 +1,7 @@
 //! The maps of network policy. Tries take no memory while they are empty, and the agent sizes the flow maps when it loads
 //! the policy stages.
 
-use crate::bpf::{connections, log, lru::remember, maps::Maps, policy_cache, skb::Skb};
+use crate::bpf::{connections, lru::remember, maps::Maps, policy_cache};
 use aya_ebpf::{
     btf_maps::{Array, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
     helpers::generated::bpf_ktime_get_coarse_ns,
@@ -10,15 +10,12 @@ use aya_ebpf::{
 use remuda_abi::{
     addr::Ip6,
     connection::ConnectionKey,
-    counter::DropReason,
     flow::tick,
     netpolicy::{IDENTITIES_MAX, Identity, PolicyFlow, PolicyFlowKey, RULE_KEY_BITS, RULES_MAX, RuleKey, Ruling},
 };
 use remuda_ebpf::{
-    hook::Hook,
     ipv6::V6,
     tables::{PolicyFlows, PolicyTables},
-    verdict::Verdict,
     width::V4,
 };
 
@@ -126,12 +123,4 @@ impl PolicyTables for Maps {
     fn left_verdict(&self) -> Option<[u32; 2]> {
         POLICY_VERDICT.get(0).copied()
     }
-}
-
-/// Ends the stage that evaluates the rules. The sample of a denied packet names the rule.
-#[inline(always)]
-pub fn conclude(p: &mut Skb, verdict: Verdict) -> i32 {
-    let Verdict::Drop(reason) = verdict else { return p.conclude(verdict) };
-    let is_by_rule = matches!(reason, DropReason::PolicyIngress | DropReason::PolicyEgress);
-    log::end_tc(p.0, p.drop_by_rule(reason, if is_by_rule { p.target() } else { 0 }))
 }

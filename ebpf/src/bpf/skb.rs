@@ -4,6 +4,7 @@ use crate::bpf::{
     fib::{TC_ACT_SHOT, cell, leave, way},
     log,
     maps::{Maps, STAGES},
+    scratch::Deferral,
     sock_tuple, tell, told,
 };
 use aya_ebpf::{
@@ -48,19 +49,27 @@ const PUSH_FLAGS: u64 = ENCAP_L2_14
     | BPF_F_ADJ_ROOM_ENCAP_L2_ETH as u64
     | BPF_F_ADJ_ROOM_FIXED_GSO as u64;
 
-pub struct Skb(pub *mut __sk_buff);
+/// The second field is `None` in a program's main function, which alone may make tail calls.
+pub struct Skb(pub *mut __sk_buff, pub Option<Deferral>);
 
 impl Skb {
     #[inline(always)]
     pub fn new(c: &TcContext) -> Self {
-        Skb(c.skb.skb)
+        Skb(c.skb.skb, None)
+    }
+
+    /// Ends a program with this verdict.
+    #[inline(always)]
+    pub fn conclude(&mut self, v: Verdict) -> i32 {
+        let code = self.apply(v);
+        log::end_tc(self.0, code)
     }
 
     /// The one place where a verdict becomes a kernel code.
     #[inline(always)]
-    pub fn conclude(&mut self, v: Verdict) -> i32 {
+    pub fn apply(&mut self, v: Verdict) -> i32 {
         let skb = self.0;
-        let code = match v {
+        match v {
             Verdict::Next => TC_ACT_UNSPEC,
             // SAFETY (all below): helpers without pointers, or with one to a local of the right size.
             Verdict::Answer => log::redirected(skb, Action::Answer, unsafe { bpf_redirect(self.ifindex(), 0) as i32 }),
@@ -80,13 +89,12 @@ impl Skb {
             }
             Verdict::Stage(stage) => self.hand_to(stage),
             Verdict::Drop(reason) => self.drop(reason),
-        };
-        log::end_tc(skb, code)
+        }
     }
 
     /// Does not return, unless the stage is missing.
     #[inline(always)]
-    fn hand_to(&mut self, stage: Stage) -> i32 {
+    pub fn hand_to(&mut self, stage: Stage) -> i32 {
         // SAFETY: a live context; nothing here needs to be dropped.
         unsafe { STAGES.tail_call(&TcContext::new(self.0), stage.index()) };
         if !stage.is_endpoints() {
@@ -208,11 +216,20 @@ impl Hook for Skb {
     /// Rust into one, which costs a retpoline.
     #[inline(always)]
     fn jump<const STAGE: u32>(&mut self) {
+        if self.1.is_some() {
+            return;
+        }
         // SAFETY: a live context. Helper 12 is `bpf_tail_call`, which clobbers r0 to r5.
         unsafe {
             asm!("r2 = STAGES ll", "r3 = {}", "call 12", const STAGE, inout("r1") self.0 => _,
                 out("r0") _, out("r2") _, out("r3") _, out("r4") _, out("r5") _, options(nostack));
         }
+    }
+    #[inline(always)]
+    fn defer<P: 'static>(&mut self, parsed: P) -> Option<P> {
+        let Some(deferral) = &mut self.1 else { return Some(parsed) };
+        deferral.keep(parsed);
+        None
     }
     #[inline(always)]
     fn cut(&mut self, bytes: u32) -> Result<(), DropReason> {

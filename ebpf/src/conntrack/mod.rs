@@ -98,12 +98,36 @@ pub fn serve<W: Width, H: Hook, T: TablesOf<W>>(
     owner: To<W>,
     client: Client,
 ) -> Served<W> {
+    look_up(t, host, &Lookup::new(p, flow, frontend, owner, client))
+}
+
+/// What [`serve`] needs to know of a packet.
+pub(crate) struct Lookup<W: Width> {
+    pub flow: Flow<W>,
+    pub client: Client,
+    frontend_id: u32,
+    owner: To<W>,
+    /// A backend's socket has this flow.
+    is_confirmed: bool,
+}
+
+impl<W: Width> Lookup<W> {
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    pub(crate) fn new<H: Hook>(p: &H, flow: &Flow<W>, frontend: &Frontend, owner: To<W>, client: Client) -> Self {
+        let is_confirmed = client.sockets == Sockets::Asked && p.note() == CONFIRMED;
+        let client = Client { has_others: client.has_others && !client.opens(flow), ..client };
+        Lookup { flow: Flow { ..*flow }, client, frontend_id: frontend.id, owner, is_confirmed }
+    }
+}
+
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Lookup<W>) -> Served<W> {
+    let Lookup { flow, client, frontend_id, owner, is_confirmed } = lookup;
     let now = t.tick();
     let opens = client.opens(flow);
-    let client = Client { has_others: client.has_others && !opens, ..client };
-    if client.sockets == Sockets::Asked && p.note() == CONFIRMED {
+    if *is_confirmed {
         // Whatever has become of the entry meanwhile: a reply may have written back what it read before.
-        let found = remembered(t, host, flow, &client, now, true);
+        let found = remembered(t, host, flow, client, now, true);
         if found.ip_be != W::NONE {
             if found.ip_be != owner.ip_be {
                 t.count(Counter::SecondChance);
@@ -113,25 +137,25 @@ pub fn serve<W: Width, H: Hook, T: TablesOf<W>>(
     }
     let mut place = Place::NONE;
     if owner.ip_be != W::NONE {
-        place = place_of(t, host, flow, &owner, &client, now);
+        place = place_of(t, host, flow, owner, client, now);
         if place.is_known {
-            return Served::by(To { client_port_be: place.port_be, ..owner });
+            return Served::by(To { client_port_be: place.port_be, ..*owner });
         }
     }
     if !opens {
-        let found = remembered(t, host, flow, &client, now, false);
+        let found = remembered(t, host, flow, client, now, false);
         if found.ip_be != W::NONE {
             t.count(Counter::SecondChance);
             return Served::by(found);
         }
-        if client.sockets == Sockets::Unasked && is_question(t, flow, frontend, &owner, &client) {
+        if client.sockets == Sockets::Unasked && is_question(t, flow, *frontend_id, owner, client) {
             return Served { is_open_question: true, ..Served::by(To::NOBODY) };
         }
     }
     if client.has_others || owner.ip_be == W::NONE {
         return Served::by(To::NOBODY);
     }
-    if admission::from_outside(t, host, frontend.id).is_err() {
+    if admission::from_outside(t, host, *frontend_id).is_err() {
         return Served { is_flood: true, ..Served::by(To::NOBODY) };
     }
     if !place.is_free {
@@ -146,11 +170,11 @@ pub fn serve<W: Width, H: Hook, T: TablesOf<W>>(
         t.count(Counter::UnknownFlowKept);
     }
     let state = if is_kept { FlowState::Kept } else { FlowState::New };
-    let key = key_at(host, flow, &owner, place.port_be);
-    create(t, host, &key, flow, &client, state, now);
+    let key = key_at(host, flow, owner, place.port_be);
+    create(t, host, &key, flow, client, state, now);
     t.flow_began(client.traffic);
     outcome::began::<W, T>(t, &key, opens);
-    Served::by(To { client_port_be: place.port_be, ..owner })
+    Served::by(To { client_port_be: place.port_be, ..*owner })
 }
 
 /// Remembers a flow that a backend's socket has confirmed.
@@ -165,14 +189,14 @@ pub fn confirm<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>, to:
 fn is_question<W: Width, T: TablesOf<W>>(
     t: &T,
     flow: &Flow<W>,
-    frontend: &Frontend,
+    frontend_id: u32,
     owner: &To<W>,
     client: &Client,
 ) -> bool {
     flow.ip.proto == PROTO_TCP
         || client.has_others
         || owner.ip_be == W::NONE
-        || t.local_member(&LocalsKey { frontend_id: frontend.id, place: 1 }).is_some()
+        || t.local_member(&LocalsKey { frontend_id, place: 1 }).is_some()
 }
 
 /// The flow at whichever backend of this host it was begun with; `is_confirmed`: a socket has just said so.

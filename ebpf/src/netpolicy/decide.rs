@@ -14,6 +14,7 @@ use crate::{
         verdict::{Stop, Verdict},
         width::Width,
     },
+    parsed::{self, Parsed},
     tables::{Addresses, PolicyFlows, TablesOf},
 };
 use remuda_abi::{
@@ -23,7 +24,7 @@ use remuda_abi::{
     endpoint::ENDPOINT_HOST,
     flow::{FlowKey, KEY_ORIGINAL},
     host::Host,
-    netpolicy::{ACTION_AUDIT, FLOW_HOST_SOCKET, FLOW_PUBLISHED, FLOW_SECOND_IS_CLIENT, PolicyFlow},
+    netpolicy::{ACTION_AUDIT, FLOW_HOST_SOCKET, FLOW_PUBLISHED, FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey},
 };
 
 /// The kernel's numbers of the TCP states in which no peer has accepted the socket's connection.
@@ -67,33 +68,80 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
     is_reply |= is_guess;
     let connection = Connection::of(&flow, is_reply, is_published);
     let is_ping = p.note() & ACTION_MASK == handoff::ANSWER_PING;
-    let outcome = judge::judge(t, host, &connection, is_ping);
-    if is_guess && !(outcome.ruling.is_allowed() && !outcome.is_client_outside && has_socket(p, t, host, &flow)) {
-        // VERIFIER: the other direction is evaluated in another run, so that the program has one copy of the rules.
-        p.set_note(p.note() | NO_REPLY);
-        return Err(Stop::Stage(handoff::decide_stage::<W>()));
+    let undecided = Undecided {
+        flow,
+        connection,
+        key,
+        side,
+        epoch,
+        now_tick,
+        is_known,
+        is_reply,
+        is_opening,
+        is_lost,
+        is_guess,
+        is_ping,
+    };
+    parsed::finish(p, t, host, undecided)
+}
+
+/// A packet whose connection the rules have to decide.
+pub struct Undecided<W: Width> {
+    flow: Flow<W>,
+    connection: Connection<W>,
+    key: PolicyFlowKey<W::Addr>,
+    side: u32,
+    epoch: u32,
+    now_tick: u32,
+    is_known: bool,
+    is_reply: bool,
+    is_opening: bool,
+    is_lost: bool,
+    /// It is only assumed to be a reply.
+    is_guess: bool,
+    is_ping: bool,
+}
+
+impl<W: Width, T: TablesOf<W> + PolicyFlows<W>> Parsed<T> for Undecided<W> {
+    type Width = W;
+    type Decision = Outcome;
+
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn decide(&self, t: &T, host: &Host) -> Outcome {
+        judge::judge(t, host, &self.connection, self.is_ping)
     }
-    let is_audited = outcome.ruling.action() == ACTION_AUDIT && !is_known;
-    if (is_audited || !outcome.ruling.is_allowed()) && !is_lost {
-        judge::record(t, &connection, &outcome);
-    }
-    if !outcome.ruling.is_allowed() {
-        p.set_target(outcome.ruling.rule_id());
-        return Err(outcome.drop_reason().into());
-    }
-    if is_audited {
-        t.count(Counter::PolicyAudited);
-    }
-    // A reply must not make its sender the client of the flow.
-    let is_misleading = is_lost & !is_reply & is_from_server(&flow);
-    if !(is_misleading | is_ping | outcome.is_dns) {
-        let flags = (side ^ u32::from(is_reply)) | (u32::from(outcome.is_published) * FLOW_PUBLISHED);
-        flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
-        if is_opening & (flow.ip.proto == PROTO_TCP) & outcome.is_repeatable() {
-            repeat::offer(p, t, epoch, outcome.is_client_local);
+
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn forward<H: Hook>(&self, outcome: &Outcome, p: &mut H, t: &T, host: &Host) -> Result<Verdict, Stop> {
+        let Undecided { flow, connection, key, .. } = self;
+        let Undecided { side, epoch, now_tick, is_known, is_reply, is_opening, is_lost, is_guess, is_ping, .. } = *self;
+        if is_guess && !(outcome.ruling.is_allowed() && !outcome.is_client_outside && has_socket(p, t, host, flow)) {
+            // VERIFIER: the other direction is evaluated in another run, so that the program has one copy of the rules.
+            p.set_note(p.note() | NO_REPLY);
+            return Err(Stop::Stage(handoff::decide_stage::<W>()));
         }
+        let is_audited = outcome.ruling.action() == ACTION_AUDIT && !is_known;
+        if (is_audited || !outcome.ruling.is_allowed()) && !is_lost {
+            judge::record(t, connection, outcome);
+        }
+        if !outcome.ruling.is_allowed() {
+            p.set_target(outcome.ruling.rule_id());
+            return Err(outcome.drop_reason().into());
+        }
+        if is_audited {
+            t.count(Counter::PolicyAudited);
+        }
+        // A reply must not make its sender the client of the flow.
+        let is_misleading = is_lost & !is_reply & is_from_server(flow);
+        if !(is_misleading | is_ping | outcome.is_dns) {
+            let flags = (side ^ u32::from(is_reply)) | (u32::from(outcome.is_published) * FLOW_PUBLISHED);
+            flow::store::<W, T>(t, key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
+            if is_opening & (flow.ip.proto == PROTO_TCP) & outcome.is_repeatable() {
+                repeat::offer(p, t, epoch, outcome.is_client_local);
+            }
+        }
+        pass::<W, H>(p, label(outcome, is_reply))
     }
-    pass::<W, H>(p, label(&outcome, is_reply))
 }
 
 /// Whether a TCP client on this host sends to one of its containers, which no rule restricts. The source address does not

@@ -39,7 +39,7 @@ impl<W: Width> Connection<W> {
 }
 
 /// The strictest ruling about a connection, and whose it is.
-pub(super) struct Outcome {
+pub struct Outcome {
     pub(super) ruling: Ruling,
     endpoint_id: u32,
     pub(super) is_client_local: bool,

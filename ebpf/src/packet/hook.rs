@@ -42,6 +42,12 @@ pub trait Hook: Bytes {
     /// A faster way to the stage with this index than a verdict. It may return, and the caller then gives that verdict.
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn jump<const STAGE: u32>(&mut self) {}
+    /// Returns a [`Parsed`](crate::parsed::Parsed) packet, or keeps it to decide and forward it after the pipeline has returned.
+    #[doc(hidden)]
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn defer<P: 'static>(&mut self, parsed: P) -> Option<P> {
+        Some(parsed)
+    }
     /// Makes the first `bytes` readable, or all if there are fewer. What fails here fails again in
     /// the bounds check of [`crate::packet`].
     fn pull(&mut self, bytes: u32);

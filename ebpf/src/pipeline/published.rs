@@ -7,7 +7,7 @@
 
 use crate::{
     conntrack::{
-        self, NO_ENDPOINT, To,
+        self, Lookup, NO_ENDPOINT, Served, To,
         client::{Client, Ingress, Sockets, flags_of},
     },
     icmp,
@@ -26,6 +26,7 @@ use crate::{
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
+    parsed::{self, Parsed},
     pipeline::uplink::pop,
     tables::{Addresses, Tables, TablesOf},
 };
@@ -70,7 +71,7 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
     if sockets != Sockets::Asked {
         t.traffic(frontend.traffic, u32::from(flow.ip.len_bytes));
     }
-    let mut outer = Outer {
+    let outer = Outer {
         dst_underlay_ip_be: backend.node_underlay_ip_be,
         ingress_node_id: host.node_id,
         label: Label::new(Kind::Ingress, backend.endpoint_id),
@@ -84,27 +85,13 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
         };
         // The tunnel cannot name a backend outside the fleet, so a datagram that was handed on would not come back.
         let is_final = backend.ip_be != 0 && outside::is_backend::<W>(&backend) && flow.ip.proto != PROTO_TCP;
-        let mut next = if is_final { Next::NOBODY } else { next_owner(t, host, slot.previous_node_ids(), 0) };
-        next.merge_states(p, sockets);
+        let next = if is_final { Next::NOBODY } else { next_owner(t, host, slot.previous_node_ids(), 0) };
         let ingress = Ingress { node_id: host.node_id, underlay_ip_be: host.node_underlay_ip_be };
         let (segment, has_others) = (parse::segment(p, flow)?, next.underlay_ip_be != 0);
         let (traffic, flags) = (frontend.traffic, flags_of(frontend));
         let client = Client { ingress, segment, has_others, sockets, traffic, flags };
-        let served = conntrack::serve(p, t, host, flow, frontend, owner, client);
-        if served.is_open_question {
-            p.set_note(conntrack::UNASKED);
-            return Ok(Verdict::Stage(W::STAGES.chance));
-        }
-        served.let_in()?;
-        if served.to.ip_be != W::NONE {
-            return serve(p, t, flow, &served.to);
-        }
-        // Nobody owns the slot, and what begins now is not for those who drain.
-        if next.underlay_ip_be == 0 || client.opens(flow) {
-            return Err(lb::unserved(frontend).into());
-        }
-        hand_to(&mut outer, host, &next, slot.previous_node_ids());
-        t.count(Counter::HandedOn);
+        let (lookup, unserved) = (Lookup::new(p, flow, frontend, owner, client), lb::unserved(frontend));
+        return parsed::finish(p, t, host, Arrival { lookup, next, outer, unserved, is_tunnelled: false });
     }
     let next_hop = tunnel::push::<W, H, T>(p, t, host, &outer)?;
     t.count(Counter::PublishedPushed);
@@ -137,7 +124,7 @@ pub(crate) fn from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
     host: &Host,
-    mut a: Arrived<W>,
+    a: Arrived<W>,
     sockets: Sockets,
 ) -> Result<Verdict, Stop> {
     let frontend = tunnel::ingress::<W, T>(t, host, &a.inner)?;
@@ -148,8 +135,7 @@ pub(crate) fn from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     };
     let ingress = tunnel::ingress_host(t, host, &a)?;
     let previous = previous_nodes(a.previous);
-    let mut next = if a.label.is_final { Next::NOBODY } else { next_owner(t, host, previous, a.label.hops) };
-    next.merge_states(p, sockets);
+    let next = if a.label.is_final { Next::NOBODY } else { next_owner(t, host, previous, a.label.hops) };
     let (segment, has_others) = (parse::segment(p, &a.inner)?, next.underlay_ip_be != 0);
     let (traffic, flags) = (frontend.traffic, flags_of(&frontend));
     let client = Client { ingress, segment, has_others, sockets, traffic, flags };
@@ -157,17 +143,58 @@ pub(crate) fn from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
     if a.label.hops > HOPS_MAX || (!is_owner && (client.opens(&a.inner) || a.label.hops == HOPS_MAX)) {
         return Err(DropReason::TunnelAstray.into());
     }
-    let served = conntrack::serve(p, t, host, &a.inner, &frontend, owner, client);
-    if served.is_open_question {
-        p.set_note(conntrack::UNASKED);
-        return Ok(Verdict::Stage(W::STAGES.chance));
+    let (lookup, outer) = (Lookup::new(p, &a.inner, &frontend, owner, client), onward(&a));
+    parsed::finish(p, t, host, Arrival { lookup, next, outer, unserved: DropReason::NoBackend, is_tunnelled: true })
+}
+
+/// A client's packet that a backend of this host may serve.
+pub struct Arrival<W: Width> {
+    lookup: Lookup<W>,
+    /// The host to try, and the tunnel header to start from, if none does.
+    next: Next,
+    outer: Outer,
+    /// Why it is dropped if it came from outside and there is no such host.
+    unserved: DropReason,
+    is_tunnelled: bool,
+}
+
+impl<W: Width, T: TablesOf<W>> Parsed<T> for Arrival<W> {
+    type Width = W;
+    type Decision = Served<W>;
+
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn decide(&self, t: &T, host: &Host) -> Served<W> {
+        conntrack::look_up(t, host, &self.lookup)
     }
-    served.let_in()?;
-    if served.to.ip_be == W::NONE {
-        return hand_on(p, t, host, &a, &next);
+
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn forward<H: Hook>(&self, served: &Served<W>, p: &mut H, t: &T, host: &Host) -> Result<Verdict, Stop> {
+        if served.is_open_question {
+            p.set_note(conntrack::UNASKED);
+            return Ok(Verdict::Stage(W::STAGES.chance));
+        }
+        served.let_in()?;
+        if served.to.ip_be != W::NONE {
+            if self.is_tunnelled {
+                W::pop_room(p)?;
+                t.count(Counter::Popped);
+            }
+            return serve(p, t, &mut Flow { ..self.lookup.flow }, &served.to);
+        }
+        let mut outer = Outer { ..self.outer };
+        if self.is_tunnelled {
+            return hand_on::<W, H, T>(p, t, host, outer, &self.next);
+        }
+        // Nobody owns the slot, and what begins now is not for those who drain.
+        if self.next.underlay_ip_be == 0 || self.lookup.client.opens(&self.lookup.flow) {
+            return Err(self.unserved.into());
+        }
+        hand_to(&mut outer, host, &self.next);
+        t.count(Counter::HandedOn);
+        let next_hop = tunnel::push::<W, H, T>(p, t, host, &outer)?;
+        t.count(Counter::PublishedPushed);
+        Ok(Verdict::Leave(next_hop))
     }
-    pop(p, t, &mut a)?;
-    serve(p, t, &mut a.inner, &served.to)
 }
 
 /// Does the packet come to us as its slot's owner?
@@ -206,31 +233,35 @@ fn named_backend<W: Width, T: TablesOf<W>>(
     })
 }
 
+/// The tunnel header of a packet that goes on to another host, before that host is chosen.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn onward<W: Width>(a: &Arrived<W>) -> Outer {
+    Outer {
+        dst_underlay_ip_be: 0,
+        ingress_node_id: a.ingress_node_id,
+        label: a.label,
+        previous: a.previous,
+        entropy: u32::from(a.source_port),
+    }
+}
+
 /// To the next previous owner, or from the last one back to the present one.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 fn hand_on<W: Width, H: Hook, T: TablesOf<W>>(
     p: &mut H,
     t: &T,
     host: &Host,
-    a: &Arrived<W>,
+    mut outer: Outer,
     next: &Next,
 ) -> Result<Verdict, Stop> {
-    let previous = previous_nodes(a.previous);
-    let mut outer = Outer {
-        dst_underlay_ip_be: 0,
-        ingress_node_id: a.ingress_node_id,
-        label: a.label,
-        previous: a.previous,
-        entropy: u32::from(a.source_port),
-    };
     let is_back = next.underlay_ip_be == 0;
     if is_back {
-        let [owner, ..] = previous;
+        let [owner, ..] = previous_nodes(outer.previous);
         outer.dst_underlay_ip_be = t.node_address(owner).ok_or(DropReason::TunnelAstray)?;
         outer.label.is_final = true;
-        outer.label.hops = a.label.hops.wrapping_add(1);
+        outer.label.hops = outer.label.hops.wrapping_add(1);
     } else {
-        hand_to(&mut outer, host, next, previous);
+        hand_to(&mut outer, host, next);
     }
     let next_hop = tunnel::send_on::<W, H, T>(p, t, host, &outer)?;
     t.count(if is_back { Counter::HandedBack } else { Counter::HandedOn });
@@ -246,15 +277,6 @@ struct Next {
 }
 impl Next {
     const NOBODY: Next = Next { underlay_ip_be: 0, hops: 0 };
-
-    /// VERIFIER: in the rare programs, Linux 6.18 would walk through connection tracking once for each previous owner.
-    #[cfg_attr(target_arch = "bpf", inline(always))]
-    fn merge_states<H: Hook>(&mut self, p: &H, sockets: Sockets) {
-        if sockets == Sockets::Unasking {
-            self.underlay_ip_be = parse::opaque(p, self.underlay_ip_be);
-            self.hops = parse::opaque(p, u32::from(self.hops)) as u8;
-        }
-    }
 }
 
 /// The first of the previous owners, from place `hops` on, that is a host of the fleet and not this one.
@@ -278,8 +300,8 @@ fn consider<T: Tables>(t: &T, host: &Host, next: &mut Next, node_id: u16, is_ahe
 
 /// The first to hand a packet on is its owner, and says so in the place nobody needs any more.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn hand_to(outer: &mut Outer, host: &Host, next: &Next, previous: [u16; 3]) {
-    let [_, b, c] = previous;
+fn hand_to(outer: &mut Outer, host: &Host, next: &Next) {
+    let [_, b, c] = previous_nodes(outer.previous);
     if outer.label.hops == 0 {
         outer.previous = previous_mac([host.node_id, b, c]);
     }
@@ -340,7 +362,7 @@ pub(crate) fn error_from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         if next.underlay_ip_be == 0 {
             return Err(DropReason::IcmpUnknownFlow.into());
         }
-        hand_to(&mut outer, host, &next, slot.previous_node_ids());
+        hand_to(&mut outer, host, &next);
         t.count(Counter::HandedOn);
     }
     let next_hop = tunnel::push::<W, H, T>(p, t, host, &outer)?;
@@ -368,7 +390,7 @@ pub(crate) fn error_from_ingress<W: Width, H: Hook, T: TablesOf<W>>(
         if next.underlay_ip_be == 0 || a.label.is_final {
             return Err(DropReason::IcmpUnknownFlow.into());
         }
-        return hand_on(p, t, host, &a, &next);
+        return hand_on::<W, H, T>(p, t, host, onward(&a), &next);
     }
     pop(p, t, &mut a)?;
     icmp::popped(&mut with);

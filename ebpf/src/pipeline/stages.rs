@@ -11,53 +11,26 @@ use crate::{
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
+    parsed::Parsed,
     pipeline::{self, chance, control, guarded, l3, native_stages, rare, uplink},
     tables::Tables,
 };
-use remuda_abi::{counter::DropReason, stage::Stage, tunnel::NAT_REPLY_MARK};
+use remuda_abi::{counter::DropReason, host::Host, stage::Stage, tunnel::NAT_REPLY_MARK};
 
-/// The program a packet is handed to by [`Verdict::Stage`]; it reads the packet afresh.
-#[cfg_attr(target_arch = "bpf", inline(always))]
-pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
-    match stage {
-        Stage::EndpointRare => endpoint_rare(p, t),
-        Stage::UplinkRare => uplink_rare(p, t),
-        Stage::EndpointV6 => endpoint_v6(p, t),
-        Stage::UplinkIngressV6 => uplink_ingress_v6(p, t),
-        Stage::UplinkEgressV6 => uplink_egress_v6(p, t),
-        Stage::TunnelV6 => tunnel_v6(p, t),
-        Stage::HandedV6 => handed_v6(p, t),
-        Stage::HandedRareV6 => handed_rare_v6(p, t),
-        Stage::UplinkChance => uplink_chance(p, t),
-        Stage::UplinkAsked => uplink_asked(p, t),
-        Stage::EndpointIcmp => endpoint_icmp(p, t),
-        Stage::UplinkIcmp => uplink_icmp(p, t),
-        Stage::UplinkEgressRare => uplink_egress_rare(p, t),
-        Stage::Refuse => refuse(p, t),
-        Stage::UplinkSource => uplink_source(p, t),
-        Stage::EndpointRareV6 => endpoint_rare_v6(p, t),
-        Stage::UplinkRareV6 => uplink_rare_v6(p, t),
-        Stage::EndpointIcmpV6 => endpoint_icmp_v6(p, t),
-        Stage::UplinkIcmpV6 => uplink_icmp_v6(p, t),
-        Stage::RefuseV6 => refuse_v6(p, t),
-        Stage::EndpointDns => endpoint_dns(p, t),
-        Stage::UplinkChanceV6 => uplink_chance_v6(p, t),
-        Stage::UplinkIngress => pipeline::uplink_ingress(p, t),
-        Stage::OutsideRareV6 => outside_rare_v6(p, t),
-        Stage::UplinkGuarded => uplink_guarded(p, t),
-        Stage::UplinkGuardedV6 => uplink_guarded_v6(p, t),
-        Stage::PolicyCheck => policy_check(p, t),
-        Stage::PolicyDecide => policy_decide(p, t),
-        Stage::PolicyCheckV6 => policy_check_v6(p, t),
-        Stage::PolicyDecideV6 => policy_decide_v6(p, t),
-        Stage::NativeSend => native_send(p, t),
-        Stage::NativeReceive => native_receive(p, t),
-        Stage::NativeSendV6 => native_send_v6(p, t),
-        Stage::NativeReceiveV6 => native_receive_v6(p, t),
-        Stage::SendOverV6 => send_over_v6(p, t),
-        Stage::ReceiveOverV6 => receive_over_v6(p, t),
-    }
+pub use pipeline::uplink_ingress;
+
+macro_rules! define {
+    ($($(#[$doc:meta])* $stage:ident = $index:literal, $program:ident, $constant:ident, $flags:tt;)*) => {
+        /// The program a packet is handed to by [`Verdict::Stage`]; it reads the packet afresh.
+        #[cfg_attr(target_arch = "bpf", inline(always))]
+        pub fn stage<H: Hook, T: Tables>(stage: Stage, p: &mut H, t: &T) -> Verdict {
+            match stage {
+                $(Stage::$stage => $program(p, t),)*
+            }
+        }
+    };
 }
+remuda_abi::stage_table!(define);
 
 /// Gives a tunnel packet an outer IPv6 header.
 #[cfg_attr(target_arch = "bpf", inline(always))]
@@ -291,6 +264,20 @@ pub fn handed_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
 pub fn handed_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     let outcome = uplink::handed_rare6(p, t);
     conclude6(p, t, outcome)
+}
+
+/// The last part of a program whose hook has deferred a packet.
+#[doc(hidden)]
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn forward<P: Parsed<T>, H: Hook, T: Tables>(
+    parsed: &P,
+    decision: &P::Decision,
+    p: &mut H,
+    t: &T,
+    host: &Host,
+) -> Verdict {
+    let outcome = parsed.forward(decision, p, t, host);
+    conclude_with::<P::Width, H, T>(p, t, outcome, 0)
 }
 
 /// The one place where drops are counted. Who should hear of one is answered by another stage.
