@@ -19,6 +19,8 @@ use std::path::PathBuf;
 
 /// The kernels every program must load and pass on, beside the one that runs here.
 pub const KERNELS: [&str; 3] = ["6.1", "6.12", "6.18"];
+/// Every test run loads the programs on these: the oldest, and the one whose verifier follows the most paths.
+pub const VERIFIER_KERNELS: [&str; 2] = ["6.1", "6.18"];
 
 /// Load every program, run the packet tests and some network tests on another kernel in QEMU.
 ///

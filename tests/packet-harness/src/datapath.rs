@@ -4,15 +4,15 @@ use crate::{
     again::Loaded,
     raw,
     scratch::{Namespaces, scratch_namespace},
-    stages::set_stages,
+    stages::{load_programs, set_stages},
     traffic::{Failures, more, since},
     world::{self, Interfaces},
 };
 use anyhow::{Context, Result};
 use aya::{
-    Btf, Ebpf, EbpfLoader, Pod,
+    Ebpf, EbpfLoader, Pod,
     maps::HashMap,
-    programs::{BtfTracePoint, CgroupSock, CgroupSockAddr, SchedClassifier, TestRun as _, TestRunOptions, Xdp},
+    programs::{Program, SchedClassifier, TestRun as _, TestRunOptions, Xdp},
 };
 use nix::sched::CloneFlags;
 use remuda_abi::{
@@ -20,7 +20,6 @@ use remuda_abi::{
     flow::{Conntrack, FlowKey, Fragment, FragmentKey, Original, VipFlow, tick},
     names::{map, program},
     plain::Plain,
-    stage::Stage,
     traffic::Traffic,
     tunnel::Kind,
 };
@@ -106,16 +105,12 @@ impl Datapath {
             return Ok(d);
         }
         let mut ebpf = load_object_with(sizes, globals)?;
-        let stages = Stage::ALL.map(Stage::program);
-        let entries =
-            [program::ENDPOINT, program::UPLINK_EGRESS, program::UPLINK_INGRESS_L3, program::UPLINK_EGRESS_L3];
-        for name in entries.iter().chain(&stages) {
-            let p: &mut SchedClassifier = ebpf.program_mut(name).context(*name)?.try_into()?;
-            p.load().with_context(|| format!("the verifier refused {name}"))?;
-        }
+        // The decision log loads its own programs.
+        load_programs(&mut ebpf, |name, program| {
+            matches!(program, Program::SchedClassifier(_) | Program::Xdp(_))
+                && ![program::LOG_TC, program::LOG_XDP].contains(&name)
+        })?;
         set_stages(&mut ebpf)?;
-        let p: &mut Xdp = ebpf.program_mut(program::UPLINK_XDP).context(program::UPLINK_XDP)?.try_into()?;
-        p.load().with_context(|| format!("the verifier refused {}", program::UPLINK_XDP))?;
         let mut d = Datapath { ebpf: Loaded::new(ebpf, is_like_all), model, at, netns };
         d.write_tables()?;
         Ok(d)
@@ -307,33 +302,8 @@ impl Datapath {
 
     /// The socket hooks too; nothing is attached.
     pub fn load_sockets(&mut self) {
-        for name in program::SOCKET {
-            let p: &mut CgroupSockAddr = self.ebpf.program_mut(name).unwrap().try_into().unwrap();
-            p.load().unwrap_or_else(|e| panic!("the verifier refused {name}: {e:?}"));
-        }
-        let p: &mut CgroupSock = self.ebpf.program_mut(program::SOCK_RELEASE).unwrap().try_into().unwrap();
-        p.load().unwrap_or_else(|e| panic!("the verifier refused {}: {e:?}", program::SOCK_RELEASE));
-        let name = program::SOCK_HANDSHAKE;
-        let p: &mut aya::programs::SockOps = self.ebpf.program_mut(name).unwrap().try_into().unwrap();
-        p.load().unwrap_or_else(|e| panic!("the verifier refused {name}: {e:?}"));
-        let btf = Btf::from_sys_fs().expect("the kernel describes its types");
-        let p: &mut BtfTracePoint = self.ebpf.program_mut(program::SOCK_RESET).unwrap().try_into().unwrap();
-        p.load(program::TCP_RECEIVE_RESET, &btf)
-            .unwrap_or_else(|e| panic!("the verifier refused {}: {e:?}", program::SOCK_RESET));
-    }
-
-    /// Instructions the verifier walked for each program.
-    pub fn verified_instructions(&self) -> Vec<(String, u32)> {
-        let count = |p: &aya::programs::Program| match p {
-            aya::programs::Program::SchedClassifier(p) => p.info().ok()?.verified_instruction_count(),
-            aya::programs::Program::SockOps(p) => p.info().ok()?.verified_instruction_count(),
-            aya::programs::Program::Xdp(p) => p.info().ok()?.verified_instruction_count(),
-            aya::programs::Program::CgroupSock(p) => p.info().ok()?.verified_instruction_count(),
-            aya::programs::Program::BtfTracePoint(p) => p.info().ok()?.verified_instruction_count(),
-            aya::programs::Program::CgroupSockAddr(p) => p.info().ok()?.verified_instruction_count(),
-            _ => None,
-        };
-        self.ebpf.programs().filter_map(|(n, p)| Some((n.to_string(), count(p)?))).collect()
+        let is_hook = |program: &Program| !matches!(program, Program::SchedClassifier(_) | Program::Xdp(_));
+        load_programs(&mut self.ebpf, |_, program| is_hook(program)).expect("the socket hooks load");
     }
 }
 

@@ -12,7 +12,7 @@ pub mod frame6;
 pub mod named;
 pub mod raw;
 pub mod scratch;
-mod stages;
+pub mod stages;
 mod tables;
 pub mod traffic;
 pub mod world;

@@ -1,7 +1,8 @@
 //! The object as a whole.
 
-use crate::datapath::{Datapath, load_object};
+use crate::datapath::load_object;
 use remuda_abi::names::map;
+use remuda_packet_harness::stages::load_programs;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -18,14 +19,21 @@ fn every_map_of_the_abi_is_in_the_object_and_no_other() {
 
 /// What the verifier walked when the record was last written: lines `KERNEL PROGRAM INSTRUCTIONS`.
 const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/packets/verified.txt");
+/// The kernel's limit is 1,000,000. The rest is room for kernels that are not tested, whose counts can differ tenfold.
+const CEILING_INSTRUCTIONS: u32 = 300_000;
+
 #[test]
-fn no_program_costs_the_verifier_a_tenth_more_than_recorded() {
-    let mut d = Datapath::load();
-    d.load_sockets();
-    let (series, found) = (series(), d.verified_instructions());
+fn no_program_costs_the_verifier_more_than_the_ceiling_or_a_tenth_more_than_recorded() {
+    let mut ebpf = load_object().unwrap();
+    load_programs(&mut ebpf, |_, _| true).unwrap();
+    let count = |program: &aya::programs::Program| program.info().unwrap().verified_instruction_count().unwrap();
+    let found: Vec<(String, u32)> = ebpf.programs().map(|(name, program)| (name.to_owned(), count(program))).collect();
+    let series = series();
     for (name, count) in &found {
         println!("VERIFIED {series} {name} {count}");
     }
+    let costly: Vec<_> = found.iter().filter(|(_, count)| *count > CEILING_INSTRUCTIONS).collect();
+    assert!(costly.is_empty(), "Linux {series}, above the ceiling: {costly:?}\nsplit them as in ebpf/src/parsed.rs");
     let recorded = recorded(&std::fs::read_to_string(RECORD).expect("the record is in the repository"));
     if std::env::var_os("REMUDA_BLESS").is_some() {
         return bless(&series, recorded, found);

@@ -45,7 +45,7 @@ use std::path::PathBuf;
   cargo xtask test unit                 no root needed
   cargo xtask test packets net -- mtu   only tests whose name contains mtu")]
 pub struct Args {
-    /// Which groups [default: all; without --full, vm only loads the eBPF programs on the oldest kernel]
+    /// Which groups [default: all; without --full, vm only loads the eBPF programs on Linux 6.1 and 6.18]
     groups: Vec<Group>,
     /// Also run the long variants
     #[arg(long)]

@@ -69,7 +69,7 @@ pub struct Selection {
     pub filter: Vec<String>,
     pub skip: Vec<String>,
     pub is_full: bool,
-    /// The guests of the group `vm`. Without any, it only loads the programs on the oldest kernel.
+    /// The guests of the group `vm`. Without any, it only loads the programs on [`vm::VERIFIER_KERNELS`].
     pub kernels: Vec<&'static str>,
 }
 
@@ -314,7 +314,8 @@ fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     };
     let is_unfiltered = selection.filter.is_empty();
     if selection.kernels.is_empty() {
-        return Ok(Vec::from_iter(is_unfiltered.then(|| job(vm::KERNELS[0], vec![VERIFIER_TEST.to_owned()]))));
+        let kernels = vm::VERIFIER_KERNELS.into_iter().filter(|_| is_unfiltered);
+        return Ok(kernels.map(|series| job(series, vec![VERIFIER_TEST.to_owned()])).collect());
     }
     let arm64 =
         Job::new(Group::Vm, Lane::Compute, "arm64", |mut log| vm::test_arm64(|line| drop(writeln!(log, "{line}"))));

@@ -44,7 +44,7 @@ fn install(selection: &Selection) -> Result<()> {
     if has(Group::Vm) {
         setup::vm()?;
         // Guests can start side by side, but the downloads share a directory.
-        vm::KERNELS[..1].iter().chain(&selection.kernels).try_for_each(|series| vm::unpacked(series).map(drop))?;
+        vm::VERIFIER_KERNELS.iter().chain(&selection.kernels).try_for_each(|series| vm::unpacked(series).map(drop))?;
     }
     if has(Group::Package) {
         dist::install_tools()?;
