@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use remuda_abi::names::PIN_MAPS;
+use remuda_abi::names::{PIN_MAPS, PIN_PROGS};
 use remuda_lab::Lab;
 
 /// Commands of bpf(2).
@@ -53,6 +53,18 @@ pub fn layouts(lab: &Lab, host: &str) -> Result<BTreeMap<String, Vec<u32>>> {
         layouts.insert(name, [&info[..1], &info[2..6]].concat());
     }
     Ok(layouts)
+}
+
+/// The kernel's id of each program that is pinned in a host's directory, by name.
+pub fn program_ids(bpf_dir: &Path) -> Result<BTreeMap<String, u32>> {
+    let dir = bpf_dir.join(PIN_PROGS);
+    let mut ids = BTreeMap::new();
+    for pin in std::fs::read_dir(&dir).with_context(|| format!("listing {}", dir.display()))? {
+        let pin = pin?;
+        // `struct bpf_prog_info` also starts with the type and the id.
+        ids.insert(pin.file_name().to_string_lossy().into_owned(), info(&open(&pin.path())?)?[1]);
+    }
+    Ok(ids)
 }
 
 /// Deletes every entry of these maps, as an operator would with bpftool; how many there were. A map this build does not

@@ -18,7 +18,7 @@ pub(crate) mod trial;
 
 use std::ffi::CString;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -36,6 +36,9 @@ const BPF_MAP_UPDATE_BATCH: libc::c_int = 26;
 const BPF_MAP_DELETE_BATCH: libc::c_int = 27;
 const BPF_LINK_CREATE: libc::c_int = 28;
 const BPF_LINK_UPDATE: libc::c_int = 29;
+const BPF_PROG_BIND_MAP: libc::c_int = 35;
+
+const BPF_MAP_TYPE_ARRAY: u32 = 2;
 
 /// `enum bpf_attach_type`.
 const BPF_XDP: u32 = 37;
@@ -74,7 +77,6 @@ pub(crate) fn pin(object: &OwnedFd, path: &Path) -> io::Result<()> {
 
 /// An array map of zeroes that can be mapped into memory.
 pub(crate) fn create_mappable_array(name: &str, value_bytes: u32, count: u32) -> io::Result<OwnedFd> {
-    const BPF_MAP_TYPE_ARRAY: u32 = 2;
     const BPF_F_MMAPABLE: u32 = 1 << 10;
     create_map(name, BPF_MAP_TYPE_ARRAY, (4, value_bytes), count, BPF_F_MMAPABLE)
 }
@@ -110,6 +112,13 @@ pub(crate) fn create_map(name: &str, kind: u32, bytes: (u32, u32), count: u32, f
     let fd = bpf(BPF_MAP_CREATE, &mut attr)?;
     // SAFETY: the kernel just gave us this descriptor; nobody else knows it.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+/// Makes a map live as long as a program whose instructions do not use it.
+pub(crate) fn bind_map(program: impl AsFd, map: impl AsFd) -> io::Result<()> {
+    // The program, the map and the flags.
+    let mut attr = [program.as_fd().as_raw_fd() as u32, map.as_fd().as_raw_fd() as u32, 0];
+    bpf(BPF_PROG_BIND_MAP, &mut attr).map(drop)
 }
 
 /// Returns when every program that ran as this was called has ended (membarrier(2): the kernel waits for all readers,
@@ -186,15 +195,25 @@ pub(crate) struct LinkInfo {
 }
 
 pub(crate) fn link_info(link: &OwnedFd) -> io::Result<LinkInfo> {
+    object_info(link.as_raw_fd())
+}
+
+pub(crate) fn map_id(map: RawFd) -> io::Result<u32> {
+    // `struct bpf_map_info` starts with the type and the id.
+    object_info::<[u32; 2]>(map).map(|[_, id]| id)
+}
+
+/// `T` is a prefix of the kernel's info structure for the object, and consists of integers.
+fn object_info<T: Default>(object: RawFd) -> io::Result<T> {
     #[repr(C)]
     struct Attr {
         bpf_fd: u32,
         info_len: u32,
         info: u64,
     }
-    let mut info = LinkInfo::default();
-    let info_len = size_of::<LinkInfo>() as u32;
-    let mut attr = Attr { bpf_fd: link.as_raw_fd() as u32, info_len, info: (&raw mut info) as u64 };
+    let mut info = T::default();
+    let info_len = size_of::<T>() as u32;
+    let mut attr = Attr { bpf_fd: object as u32, info_len, info: (&raw mut info) as u64 };
     bpf(BPF_OBJ_GET_INFO_BY_FD, &mut attr)?;
     Ok(info)
 }

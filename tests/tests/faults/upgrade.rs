@@ -71,8 +71,13 @@ fn agents_replaced_by_another_build_and_back_break_nothing() {
     // The kernel answers the first one, the name server the second.
     let asking = ["h1", "h2"].map(|host| ["web", "tasks.web"].map(|name| ask_patiently(&crowd, host, name, &is_over)));
 
+    let programs = |crowd: &Crowd| pins::program_ids(&crowd.fleet.lab.host("h3").unwrap().bpf_dir).unwrap();
+    let old_programs = programs(&crowd);
     program.upgrade().unwrap();
     replace_agents(&mut crowd);
+    for (name, id) in programs(&crowd) {
+        assert_ne!(old_programs.get(&name), Some(&id), "{name} of the other build was reused");
+    }
     for (before, now) in fresh.iter().zip(maps(&crowd)) {
         let changed = now.iter().filter(|(name, layout)| before.get(*name) != Some(layout)).count();
         assert!(changed > 10, "only {changed} maps are of the other build: nothing was proved");

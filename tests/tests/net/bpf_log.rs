@@ -1,12 +1,15 @@
 //! `remuda agent --bpf-log` with real traffic, and across restarts that turn it on and off.
+//! A restart reuses the programs that its settings do not affect.
 
 use std::net::UdpSocket;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use remuda_abi::names::program;
 use remuda_api::assignment::{Service, ServicePort};
 use remuda_lab::{netns, wait_for};
 use remuda_tests::fleet::{Fleet, Wanted, service};
+use remuda_tests::pins::program_ids;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -71,12 +74,31 @@ fn the_log_shows_the_hook_verdict_and_addresses_of_each_decision() -> Result<()>
     logged(&fleet, "h1", &["hook=endpoint", "reason=no_route", "dst=10.42.200.1:9"])
 }
 
+/// Which programs a restart must load again.
+#[derive(Clone, Copy)]
+enum Reloaded {
+    All,
+    Nothing,
+    ConntrackUsers,
+}
+
+/// Whether the log is on, and `--conntrack-max`. Both sizes give the policy cache the same mask.
+const RESTARTS: [(bool, &str, Reloaded); 5] = [
+    (true, "16384", Reloaded::All),
+    (true, "16384", Reloaded::Nothing),
+    (false, "16384", Reloaded::All),
+    (false, "20000", Reloaded::ConntrackUsers),
+    (true, "20000", Reloaded::All),
+];
+
 #[test]
 fn a_restart_turns_the_log_on_and_off_and_traffic_continues() -> Result<()> {
     let (mut fleet, _mirror) = fleet("bpf-toggle", 0, &[])?;
     let (client, web) = (fleet.netns("client")?, fleet.ip("web")?);
     let mut unlogged = Vec::new();
-    for (round, is_on) in [true, true, false, true].into_iter().enumerate() {
+    let bpf_dir = fleet.lab.host("h1")?.bpf_dir.clone();
+    for (round, (is_on, flows, reloaded)) in RESTARTS.into_iter().enumerate() {
+        let before = program_ids(&bpf_dir)?;
         fleet.lab.stop("h1")?;
         ask_tcp(&client, &format!("{VIP}:7000")).context("while no agent runs")?;
         let (stopped, running) = (format!("{web}:{}", 9100 + round), format!("{web}:{}", 9200 + round));
@@ -86,8 +108,21 @@ fn a_restart_turns_the_log_on_and_off_and_traffic_continues() -> Result<()> {
         let argv = &mut fleet.lab.state.hosts[0].argv;
         argv.retain(|word| word != FLAG);
         argv.extend(is_on.then(|| FLAG.to_owned()));
+        let flag_at = argv.iter().position(|word| word == "--conntrack-max").context("the lab sets no table size")?;
+        argv[flag_at + 1] = flows.to_owned();
         fleet.lab.start("h1")?;
         fleet.synced(LIMIT)?;
+        let now = program_ids(&bpf_dir)?;
+        let is_reused = |name: &str| before.get(name) == Some(&now[name]);
+        let is_expected = match reloaded {
+            Reloaded::All => !now.keys().any(|name| is_reused(name)),
+            Reloaded::Nothing => now == before,
+            Reloaded::ConntrackUsers => !is_reused(program::UPLINK_INGRESS) && is_reused(program::SOCK_RELEASE),
+        };
+        ensure!(is_expected, "round {round}: the programs were {before:?} and are {now:?}");
+        assert_eq!(now.contains_key(program::LOG_TC), is_on);
+        let published = format!("{}:8080", fleet.lab.state.hosts[0].underlay_ip);
+        ask_tcp(&fleet.lab.state.client.netns, &published)?;
         ask_tcp(&client, &format!("{VIP}:7000"))?;
         send(&fleet, &running)?;
         match is_on {

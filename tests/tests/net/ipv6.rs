@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use remuda_abi::addr::Ip6;
 use remuda_abi::flow::{Conntrack, FlowKey, Original};
-use remuda_abi::names::{PIN_MAPS, map};
+use remuda_abi::names::{PIN_MAPS, map, program};
 use remuda_agent::action::{Action, Backend, Frontend, FrontendKey, FrontendSettings, HostConfig};
 use remuda_lab::netns;
 use remuda_tests::lasting::{Echo, Silent};
+use remuda_tests::pins::program_ids;
 use remuda_tests::talk::{Answer, Mirror, ask_tcp, ask_udp};
 
 use crate::chance::wipe;
@@ -65,6 +66,12 @@ fn containers_reach_containers_here_and_elsewhere_with_their_own_ipv6_address() 
     let again = pair.apply(1, &pair.everything(1))?;
     ensure!(again.host == Some(pair.config(1)), "setting the host again changes nothing");
     ensure!(again.endpoints[&address(1, 1)].has_ipv6, "the endpoint is known to have an IPv6 address");
+
+    let programs = program_ids(&pair.pins(1))?;
+    ensure!(programs.contains_key(program::ENDPOINT_V6), "{programs:?}");
+    pair.apply(1, &pair.everything(1))?;
+    assert_eq!(program_ids(&pair.pins(1))?, programs, "a restart loaded programs again");
+    both(&pair.container(1, 1), &format!("[{}]:{PORT}", address6(2, 1)))?;
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The decision log (`remuda agent --bpf-log`): loads the logging programs and copies their records to the agent's log.
+//! The decision log (`remuda agent --bpf-log`): installs the logging programs and copies their records to the agent's log.
 
 mod line;
 
@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use aya::Ebpf;
 use aya::maps::{MapData, ProgramArray};
-use aya::programs::{SchedClassifier, Xdp};
 use aya_log::EbpfLogger;
 use nix::poll::{PollFd, PollFlags, poll};
 use remuda_abi::names::{map, program};
@@ -27,9 +26,10 @@ const WAKE_UP_MS: u16 = 500;
 pub(super) struct DecisionLog(Arc<AtomicBool>);
 
 impl DecisionLog {
-    /// Loads the logging programs and starts the reader. Call it before the packet programs are attached.
+    /// Installs the logging programs, which must be loaded, and starts the reader. Call it before the packet programs
+    /// are attached.
     pub(super) fn start(ebpf: &mut Ebpf) -> Result<DecisionLog, KernelError> {
-        load_programs(ebpf)?;
+        install_programs(ebpf)?;
         let sink = Sink::default();
         let mut logger = EbpfLogger::init_with_logger(ebpf, sink.clone()).attempt(|| "open the eBPF log")?;
         let is_stopped = Arc::new(AtomicBool::new(false));
@@ -69,15 +69,10 @@ pub(super) fn unload_programs(ebpf: &mut Ebpf) -> Result<(), KernelError> {
     Ok(())
 }
 
-fn load_programs(ebpf: &mut Ebpf) -> Result<(), KernelError> {
+fn install_programs(ebpf: &mut Ebpf) -> Result<(), KernelError> {
     for (name, array) in [(program::LOG_TC, map::LOG_TC), (program::LOG_XDP, map::LOG_XDP)] {
-        let what = || format!("load program {name}");
-        let logger = ebpf.program_mut(name).ok_or("it is not in the embedded object").attempt(what)?;
-        let loaded = match name {
-            program::LOG_XDP => <&mut Xdp>::try_from(&mut *logger).and_then(Xdp::load),
-            _ => <&mut SchedClassifier>::try_from(&mut *logger).and_then(SchedClassifier::load),
-        };
-        loaded.attempt(what)?;
+        let what = || format!("put program {name} into map {array}");
+        let logger = ebpf.program(name).ok_or("it is not in the embedded object").attempt(what)?;
         let fd = logger.fd().attempt(what)?.try_clone().attempt(what)?;
         program_array(ebpf, array)?.set(0, &fd, 0).attempt(what)?;
     }

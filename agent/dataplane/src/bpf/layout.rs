@@ -21,7 +21,7 @@ use remuda_ebpf::live::value_of;
 use super::pins::Pins;
 use super::trial;
 use crate::bpf;
-use crate::error::{Attempt, KernelError};
+use crate::error::KernelError;
 
 /// What a map is, but for what it holds.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -56,8 +56,7 @@ impl fmt::Display for Layout {
 pub(crate) type Layouts = BTreeMap<&'static str, Layout>;
 
 /// As the kernel object describes them.
-pub(crate) fn of_object(object: &[u8]) -> Result<Layouts, KernelError> {
-    let object = Object::parse(object).attempt(|| "read the embedded eBPF object")?;
+pub(crate) fn of_object(object: &Object) -> Layouts {
     let layout = |name: &&'static str| {
         let map = object.maps.get(*name)?;
         let kind = MapType::try_from(bpf_map_type::try_from(map.map_type()).ok()?).ok()?;
@@ -66,7 +65,7 @@ pub(crate) fn of_object(object: &[u8]) -> Result<Layouts, KernelError> {
         let (key_bytes, entries, flags) = (map.key_size(), map.max_entries(), map.map_flags());
         Some((*name, Layout { kind, key_bytes, value_bytes, entries, flags }))
     };
-    Ok(map::ALL.iter().filter_map(layout).collect())
+    map::ALL.iter().filter_map(layout).collect()
 }
 
 /// What becomes of a pinned map.

@@ -5,6 +5,8 @@
 //! netlink filters of a fixed place, replaced in place and never removed by our own end.
 
 mod filter_query;
+mod fingerprint;
+mod loading;
 mod native;
 mod netpolicy;
 mod probe;
@@ -20,12 +22,15 @@ use std::path::Path;
 use aya::maps::{MapData, ProgramArray};
 use aya::programs::links::FdLink;
 use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcError, TcHandle};
-use aya::programs::{LinkOrder, Program, ProgramError, SchedClassifier, TcAttachType, Xdp, tc};
+use aya::programs::{LinkOrder, Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader};
+use aya_obj::Object;
 use remuda_abi::names::{global, map, program};
 use remuda_abi::netpolicy::cache_sets;
 use remuda_abi::stage::Stage;
 
+use self::fingerprint::Build;
+use self::loading::Inventory;
 use self::probe::ENTRY_POINTS;
 pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
 use self::variants::{l3_variant, variant_for};
@@ -34,7 +39,7 @@ use super::decision_log::{self, DecisionLog};
 use super::maps::{Maps, open};
 use super::pins::{Pinned, Pins, remove_if_there};
 use super::takeover::Takeover;
-use super::{layout, pins, resets, ring_map};
+use super::{layout, pins, ring_map};
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
 use crate::netlink::Device;
@@ -45,6 +50,7 @@ const FILTER_HANDLE: TcHandle = TcHandle::new(0, 1);
 
 pub(crate) struct Programs {
     ebpf: Ebpf,
+    inventory: Inventory,
     /// Map STAGES: filled after loading, before any program that hands on to them is attached.
     stages: ProgramArray<MapData>,
     pins: Pins,
@@ -64,7 +70,7 @@ pub(crate) struct Programs {
 
 impl Programs {
     /// Loads everything against the pinned maps (made now where missing or of another build), and puts the new programs
-    /// into whatever links an earlier agent left. [`Programs::settle`] ends it.
+    /// into whatever links an earlier agent left. Pinned programs that match are reused. [`Programs::settle`] ends it.
     ///
     /// `flows`: how many the maps shall hold; `ring_slots`: how large the ring arena shall be at least.
     /// `is_xdp_local_only`: [`global::XDP_LOCAL_ONLY`]. `has_log`: [`global::BPF_LOG`].
@@ -77,16 +83,22 @@ impl Programs {
     ) -> Result<(Programs, Maps, Takeover), KernelError> {
         pins.prepare()?;
         pins::recover_maps(pins)?;
-        netpolicy::discard_caches(pins)?;
         let object = remuda_ebpf_object::decompress();
-        let mut layouts = layout::of_object(&object)?;
+        let parsed = Object::parse(&object).attempt(|| "read the embedded eBPF object")?;
+        let (mut layouts, sections) = (layout::of_object(&parsed), loading::sections(&parsed));
+        drop(parsed);
+        let globals = [
+            (global::POLICY_CACHE_MASK, cache_sets(flows) - 1),
+            (global::XDP_LOCAL_ONLY, u32::from(is_xdp_local_only)),
+            (global::BPF_LOG, u32::from(has_log)),
+        ];
+        let build = Build::new(&object, &globals);
+        netpolicy::discard_stale_caches(pins, &build)?;
         layout::check(pins, &layouts)?;
-        let (is_xdp_local_only, log_switch) = (u32::from(is_xdp_local_only), u32::from(has_log));
-        let cache_mask = cache_sets(flows) - 1;
         let mut loader = EbpfLoader::new();
-        loader.override_global(global::POLICY_CACHE_MASK, &cache_mask, true);
-        loader.override_global(global::XDP_LOCAL_ONLY, &is_xdp_local_only, true);
-        loader.override_global(global::BPF_LOG, &log_switch, true);
+        for (name, value) in &globals {
+            loader.override_global(name, value, true);
+        }
         let mut resize = |name: &'static str, entries: u32| {
             loader.map_max_entries(name, entries);
             layouts.entry(name).and_modify(|layout| layout.entries = entries);
@@ -95,8 +107,7 @@ impl Programs {
         if has_log {
             resize(map::AYA_LOGS, decision_log::BUFFER_BYTES);
         }
-        // An agent before this one may have a fleet with IPv6, whose packets go on.
-        let has_v6 = pins.program(program::ENDPOINT_V6).exists();
+        let has_v6 = has_pinned_ipv6(pins);
         FLOW_MAPS.iter().for_each(|name| resize(name, flows));
         FLOW_MAPS6.iter().for_each(|name| resize(name, if has_v6 { flows } else { capacity::IDLE }));
         let has_policy = netpolicy::is_enforced(pins);
@@ -108,25 +119,42 @@ impl Programs {
         let takeover = Takeover::begin(&mut loader, pins, &layouts)?;
         let mut ebpf =
             loader.load(&object).attempt(|| "load the eBPF programs (requires the BPF features of Linux 6.1)")?;
+        let inventory = Inventory::new(build, sections, &ebpf);
         let maps = Maps::of(&mut ebpf)?;
         let stages = open(&mut ebpf, map::STAGES)?;
-        let (pinned, has_tcx) = (Pinned::none(pins), kernel_has_tcx());
-        let has_resets = resets::load(&mut ebpf)?;
-        let _log = if has_log { Some(DecisionLog::start(&mut ebpf)?) } else { None };
-        let mut programs =
-            Programs { ebpf, stages, pins: pins.clone(), pinned, has_tcx, has_v6, has_policy, has_resets, flows, _log };
-        programs.verify_all()?;
+        let mut programs = Programs {
+            ebpf,
+            inventory,
+            stages,
+            pins: pins.clone(),
+            pinned: Pinned::none(pins),
+            has_tcx: kernel_has_tcx(),
+            has_v6,
+            has_policy,
+            has_resets: false,
+            flows,
+            _log: None,
+        };
+        programs.load_required(has_log)?;
         takeover.copy();
-        programs.put_stages(|stage| stage.is_needed(has_v6, has_policy))?;
-        programs.release_unused_policy()?;
-        programs.adopt_wireguard()?;
-        programs.adopt_handshakes()?;
-        programs.adopt_native()?;
-        programs.renew_links()?;
-        if !has_log {
-            decision_log::unload_programs(&mut programs.ebpf)?;
-        }
+        programs.activate(has_log)?;
         Ok((programs, maps, takeover))
+    }
+
+    /// Puts the programs in the place of an earlier agent's, including those that it loaded on demand.
+    fn activate(&mut self, has_log: bool) -> Result<(), KernelError> {
+        let (has_v6, has_policy) = (self.has_v6, self.has_policy);
+        self.put_stages(|stage| stage.is_needed(has_v6, has_policy))?;
+        self.release_unused_policy()?;
+        self.adopt_wireguard()?;
+        self.adopt_handshakes()?;
+        self.adopt_native()?;
+        self.renew_links()?;
+        if !has_log {
+            decision_log::unload_programs(&mut self.ebpf)?;
+        }
+        self.inventory.log_counts();
+        Ok(())
     }
 
     /// No program of another build is attached any more: its maps and pins go, and what is pinned now is held.
@@ -134,7 +162,8 @@ impl Programs {
         takeover.finish()?;
         let [maps, programs, _] = self.pins.directories();
         pins::keep_only(&maps, |name| map::ALL.contains(&name))?;
-        pins::keep_only(&programs, |name| self.ebpf.program(name).is_some())?;
+        // A matching program may be needed later. Any other would keep replaced maps alive.
+        pins::keep_only(&programs, |name| self.is_loaded(name) || self.reusable(name).is_some())?;
         self.pinned = Pinned::all_of(&self.pins)?;
         give_back_memory();
         Ok(())
@@ -145,30 +174,18 @@ impl Programs {
         self.has_tcx
     }
 
-    fn verify_all(&mut self) -> Result<(), KernelError> {
-        // The uplink's ingress program is loaded as a stage.
-        for name in ENTRY_POINTS {
-            self.classifier(name)?.load().attempt(|| format!("load program {name}"))?;
-            self.pin_program(name)?;
+    fn load_required(&mut self, has_log: bool) -> Result<(), KernelError> {
+        self.load_resets();
+        if has_log {
+            self.load_program(program::LOG_TC)?;
+            self.load_program(program::LOG_XDP)?;
+            self._log = Some(DecisionLog::start(&mut self.ebpf)?);
         }
-        let xdp: &mut Xdp = self.program(program::UPLINK_XDP)?.try_into().attempt(|| "find the XDP program")?;
-        xdp.load().attempt(|| format!("load program {}", program::UPLINK_XDP))?;
-        self.pin_program(program::UPLINK_XDP)?;
         let (has_v6, has_policy) = (self.has_v6, self.has_policy);
-        for stage in Stage::ALL.into_iter().filter(|stage| stage.is_needed(has_v6, has_policy)) {
-            self.load_stage(stage)?;
-        }
-        for name in program::SOCKET {
-            self.socket_hook(name)?.load().attempt(|| format!("load program {name}"))?;
-            self.pin_program(name)?;
-        }
-        let name = program::SOCK_RELEASE;
-        self.release_hook()?.load().attempt(|| format!("load program {name}"))?;
-        self.pin_program(name)?;
-        if self.has_resets {
-            self.pin_program(program::SOCK_RESET)?;
-        }
-        Ok(())
+        // The uplink's ingress program is loaded as a stage.
+        let stages = Stage::ALL.into_iter().filter(|stage| stage.is_needed(has_v6, has_policy)).map(Stage::program);
+        let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);
+        ENTRY_POINTS.into_iter().chain(stages).chain(hooks).try_for_each(|name| self.load_program(name))
     }
 
     /// To be called before the programs are told that the fleet has an IPv6 prefix.
@@ -179,20 +196,13 @@ impl Programs {
         capacity::make_room6(maps, &self.pins, &mut self.pinned, self.flows)?;
         let is_new = |stage: Stage| stage.is_v6() && stage.is_needed(true, false);
         for stage in Stage::ALL.into_iter().filter(|stage| is_new(*stage)) {
-            self.load_stage(stage)?;
-            self.pinned.add(&self.pins.program(stage.program()));
+            self.load_program(stage.program())?;
         }
         self.put_stages(is_new)?;
         self.has_v6 = true;
         self.extend_native()?;
         give_back_memory();
         if self.has_policy { self.serve_policy() } else { Ok(()) }
-    }
-
-    fn load_stage(&mut self, stage: Stage) -> Result<(), KernelError> {
-        let name = stage.program();
-        self.classifier(name)?.load().attempt(|| format!("load program {name}"))?;
-        self.pin_program(name)
     }
 
     /// Puts stages where the others find them. The programs of an agent before this one may find them there, too, so what
@@ -206,13 +216,6 @@ impl Programs {
             self.stages.set(stage.index(), &fd, 0).attempt(what)?;
         }
         Ok(())
-    }
-
-    /// For operators and `remuda trace`: programs can be found by name.
-    fn pin_program(&mut self, name: &str) -> Result<(), KernelError> {
-        let path = self.pins.program(name);
-        remove_if_there(&path)?;
-        self.program(name)?.pin(&path).attempt(|| format!("pin program {name} at {}", path.display()))
     }
 
     /// Puts this agent's programs into the links of the agent before it; drops links whose device is gone.
@@ -357,6 +360,11 @@ impl Programs {
     fn classifier(&mut self, name: &str) -> Result<&mut SchedClassifier, KernelError> {
         self.program(name)?.try_into().attempt(|| format!("program {name}"))
     }
+}
+
+/// Whether an earlier agent served IPv6. Its packets must keep flowing during the start.
+fn has_pinned_ipv6(pins: &Pins) -> bool {
+    pins.program(program::ENDPOINT_V6).exists()
 }
 
 pub(super) fn find<'e>(ebpf: &'e mut Ebpf, name: &str) -> Result<&'e mut Program, KernelError> {

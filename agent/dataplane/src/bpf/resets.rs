@@ -1,25 +1,15 @@
 //! The program that the kernel calls when a reset comes for a socket, whichever of this host's: connections of containers that
-//! were refused or broken are counted by it. Its link takes no other program, so each agent attaches its own.
+//! were refused or broken are counted by it. Its link takes no other program, so a new program needs a new link.
 
+use aya::Ebpf;
+use aya::programs::BtfTracePoint;
 use aya::programs::links::FdLink;
-use aya::programs::{BtfTracePoint, ProgramError};
-use aya::{Btf, Ebpf};
 use remuda_abi::names::program::{SOCK_RESET, TCP_RECEIVE_RESET};
 
 use super::pins::{Pinned, Pins};
 use super::programs::find;
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
-
-/// False on kernels that do not describe their types (`/sys/kernel/btf/vmlinux`): all the rest goes without it.
-pub(super) fn load(ebpf: &mut Ebpf) -> Result<bool, KernelError> {
-    let hook = hook(ebpf)?;
-    let loaded = Btf::from_sys_fs().map_err(ProgramError::from).and_then(|btf| hook.load(TCP_RECEIVE_RESET, &btf));
-    if let Err(error) = &loaded {
-        tracing::warn!(%error, "refused and reset connections of containers will not be counted as failures");
-    }
-    Ok(loaded.is_ok())
-}
 
 /// In the place of what another agent attached.
 pub(super) fn attach(ebpf: &mut Ebpf, pins: &Pins, pinned: &mut Pinned) -> Result<(), KernelError> {

@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use remuda_abi::counter::DropReason;
+use remuda_abi::names::program;
 use remuda_api::assignment::{Identity, Policy, PolicyPorts, PolicyRule, Service};
 use remuda_lab::netns;
 use remuda_tests::counters::dropped;
 use remuda_tests::fleet::{Fleet, Wanted, service};
 use remuda_tests::lookup::{look_up, look_up_within};
+use remuda_tests::pins::program_ids;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 use serde_json::{Value, json};
 
@@ -113,6 +115,18 @@ impl Scene {
         Ok(())
     }
 
+    /// Starts the stopped agents, which must reuse every program and enforce the same rules.
+    fn start_agents(&mut self) -> Result<()> {
+        for host in ["h1", "h2"] {
+            let bpf_dir = self.fleet.lab.host(host)?.bpf_dir.clone();
+            let before = program_ids(&bpf_dir)?;
+            ensure!(before.contains_key(program::POLICY_CHECK), "{before:?}");
+            self.fleet.lab.start(host)?;
+            assert_eq!(program_ids(&bpf_dir)?, before, "{host} loaded programs again");
+        }
+        self.check_rules().context("with reused programs")
+    }
+
     fn check_names(&self) -> Result<()> {
         let ask =
             |from: &str, name: &str| -> Result<_> { Ok(netns::inside(&self.fleet.netns(from)?, || look_up(name))??) };
@@ -188,7 +202,7 @@ fn policy_is_enforced_on_open_and_new_connections_with_and_without_agents() -> R
         netns::inside(&scene.fleet.netns(from)?, || look_up_within("db", SILENCE).is_ok())
     };
     ensure!(in_kernel("app")? && !in_kernel("tool")?, "the kernel's names do not follow the policy");
-    ["h1", "h2"].iter().try_for_each(|host| scene.fleet.lab.start(host))?;
+    scene.start_agents()?;
 
     scene.assign(&policies(&[APP, TOOL]))?;
     ensure!(carries(&mut app_at_db, &mut app)?, "a restart broke a connection");

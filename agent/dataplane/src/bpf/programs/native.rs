@@ -15,11 +15,10 @@ impl Programs {
     /// Loads the stages that are missing. Call this before setting [`HOST_NATIVE`].
     pub(crate) fn serve_native(&mut self) -> Result<(), KernelError> {
         for stage in Stage::ALL.into_iter().filter(|stage| stage.is_native()) {
-            if self.has_native_stage(stage) || (stage.is_v6() && !self.has_v6) {
+            if self.is_loaded(stage.program()) || (stage.is_v6() && !self.has_v6) {
                 continue;
             }
-            self.load_stage(stage)?;
-            self.pinned.add(&self.pins.program(stage.program()));
+            self.load_program(stage.program())?;
             self.put_stages(|other| other == stage)?;
             give_back_memory();
         }
@@ -28,7 +27,7 @@ impl Programs {
 
     /// Adds the IPv6 stages if native routing is in use. Call this before the programs get an IPv6 prefix.
     pub(super) fn extend_native(&mut self) -> Result<(), KernelError> {
-        if self.has_native_stage(Stage::NativeSend) { self.serve_native() } else { Ok(()) }
+        if self.is_loaded(Stage::NativeSend.program()) { self.serve_native() } else { Ok(()) }
     }
 
     /// Replaces the stages of an earlier agent if it left native routing on, and releases them otherwise.
@@ -42,10 +41,6 @@ impl Programs {
             remove_if_there(&self.pins.program(stage.program()))?;
         }
         Ok(())
-    }
-
-    fn has_native_stage(&self, stage: Stage) -> bool {
-        self.ebpf.program(stage.program()).is_some_and(|program| program.fd().is_ok())
     }
 
     pub(crate) fn native_peers(&mut self) -> Result<HashMap<&mut MapData, u32, Raw<NativePeer>>, KernelError> {

@@ -1,11 +1,13 @@
 //! The stages of network policy and their flow maps, which a host loads and allocates only when it first has a policy.
 
-use aya::maps::Map;
+use aya::maps::{Map, MapInfo};
+use aya::programs::ProgramInfo;
 use remuda_abi::names::map;
 use remuda_abi::netpolicy::{HOST_POLICY, cache_sets};
 use remuda_abi::stage::Stage;
 
-use super::{Programs, give_back_memory};
+use super::fingerprint::{Build, MapIds};
+use super::{Programs, give_back_memory, has_pinned_ipv6};
 use crate::bpf::pins::{Pins, remove_if_there};
 use crate::bpf::{capacity, layout};
 use crate::error::KernelError;
@@ -22,18 +24,29 @@ pub(super) fn flow_maps(is_v6: bool, flows: u32) -> [(&'static str, u32); 2] {
     [(table, flows), (cache, cache_sets(flows))]
 }
 
-/// The caches of an earlier agent may have another layout, so they are never taken over. Its programs keep them until
-/// they are replaced.
-pub(super) fn discard_caches(pins: &Pins) -> Result<(), KernelError> {
-    [map::POLICY_CACHE4, map::POLICY_CACHE6].into_iter().try_for_each(|name| remove_if_there(&pins.map(name)))
+/// Unpins each cache unless the pinned program that reads it matches this build and the pinned maps. Another build's
+/// entries may have another layout, and entries of another epoch map could become valid again. The earlier agent's
+/// programs keep a discarded cache until they are replaced.
+pub(super) fn discard_stale_caches(pins: &Pins, build: &Build) -> Result<(), KernelError> {
+    let pinned_id = |name: &str| MapInfo::from_pin(pins.map(name)).ok().map(|info| (name.to_owned(), info.id()));
+    let maps: MapIds = map::ALL.iter().copied().filter_map(pinned_id).collect();
+    let (has_v6, has_policy) = (has_pinned_ipv6(pins), is_enforced(pins));
+    for (cache, reader) in [(map::POLICY_CACHE4, Stage::PolicyCheck), (map::POLICY_CACHE6, Stage::PolicyCheckV6)] {
+        let name = reader.program();
+        let is_current = reader.is_needed(has_v6, has_policy)
+            && ProgramInfo::from_pin(pins.program(name)).is_ok_and(|info| build.matches(name, &info, &maps));
+        if !is_current {
+            remove_if_there(&pins.map(cache))?;
+        }
+    }
+    Ok(())
 }
 
 impl Programs {
     /// Call this before enabling policy enforcement.
     pub(crate) fn serve_policy(&mut self) -> Result<(), KernelError> {
         let is_missing = |this: &Programs, stage: Stage| {
-            let is_loaded = this.ebpf.program(stage.program()).is_some_and(|program| program.fd().is_ok());
-            stage.is_policy() && stage.is_needed(this.has_v6, true) && !is_loaded
+            stage.is_policy() && stage.is_needed(this.has_v6, true) && !this.is_loaded(stage.program())
         };
         let missing: Vec<Stage> = Stage::ALL.into_iter().filter(|stage| is_missing(self, *stage)).collect();
         if self.has_policy && missing.is_empty() {
@@ -44,8 +57,7 @@ impl Programs {
             for (name, entries) in flow_maps(stage.is_v6(), self.flows) {
                 self.allocate(name, entries)?;
             }
-            self.load_stage(stage)?;
-            self.pinned.add(&self.pins.program(stage.program()));
+            self.load_program(stage.program())?;
         }
         let has_v6 = self.has_v6;
         self.put_stages(|stage| stage.is_policy() && stage.is_needed(has_v6, true))?;

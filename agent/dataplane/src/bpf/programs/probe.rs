@@ -1,11 +1,11 @@
 //! Probes of the running kernel. Distributions backport BPF features, so its version number decides nothing.
 
 use aya::EbpfLoader;
-use aya::programs::Program;
 use aya::util::KernelVersion;
 use remuda_abi::names::program;
 use remuda_abi::stage::Stage;
 
+use super::{find, loading};
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
 
@@ -33,14 +33,7 @@ pub fn verify_on_this_kernel() -> Result<(), KernelError> {
     // The socket hooks use the newest helpers and are quick to verify, so they go first.
     let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);
     for name in hooks.chain(ENTRY_POINTS).chain(stages) {
-        let loaded = match ebpf.program_mut(name) {
-            Some(Program::SchedClassifier(program)) => program.load(),
-            Some(Program::Xdp(program)) => program.load(),
-            Some(Program::CgroupSockAddr(program)) => program.load(),
-            Some(Program::CgroupSock(program)) => program.load(),
-            _ => return Err(KernelError::Unusable(format!("the embedded eBPF object has no program {name}"))),
-        };
-        loaded.map_err(|error| rejection(name, &error.to_string()))?;
+        loading::verify(find(&mut ebpf, name)?).map_err(|error| rejection(name, &error.to_string()))?;
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::{fs, io};
 
-use aya::programs::{CgroupSock, CgroupSockAddr, SockOps};
 use aya_obj::generated::bpf_attach_type::*;
 use remuda_abi::names::program;
 
@@ -22,6 +21,16 @@ impl Programs {
         self.attach_resets()
     }
 
+    /// Fails on kernels that do not describe their types (`/sys/kernel/btf/vmlinux`), where everything else still works.
+    pub(super) fn load_resets(&mut self) {
+        match self.load_program(program::SOCK_RESET) {
+            Ok(()) => self.has_resets = true,
+            Err(error) => {
+                tracing::warn!(%error, "refused and reset connections of containers will not be counted as failures");
+            }
+        }
+    }
+
     pub(super) fn attach_resets(&mut self) -> Result<(), KernelError> {
         match self.has_resets {
             true => resets::attach(&mut self.ebpf, &self.pins, &mut self.pinned),
@@ -31,17 +40,12 @@ impl Programs {
 
     /// Loads the handshake program if an earlier agent attached it, so that its link can be renewed.
     pub(super) fn adopt_handshakes(&mut self) -> Result<(), KernelError> {
-        if self.pins.link(program::SOCK_HANDSHAKE).exists() { self.load_handshakes() } else { Ok(()) }
-    }
-
-    fn load_handshakes(&mut self) -> Result<(), KernelError> {
         let name = program::SOCK_HANDSHAKE;
-        let hook: &mut SockOps = self.program(name)?.try_into().attempt(|| format!("program {name}"))?;
-        if hook.fd().is_ok() { Ok(()) } else { hook.load().attempt(|| format!("load program {name}")) }
+        if self.pins.link(name).exists() { self.load_program(name) } else { Ok(()) }
     }
 
     pub(crate) fn attach_handshakes(&mut self, cgroup_root: &Path) -> Result<(), KernelError> {
-        self.load_handshakes()?;
+        self.load_program(program::SOCK_HANDSHAKE)?;
         self.attach_socket(program::SOCK_HANDSHAKE, cgroup_root)
     }
 
@@ -69,15 +73,6 @@ impl Programs {
     pub(crate) fn sockets_attached(&self) -> bool {
         let resets = self.has_resets.then_some(&program::SOCK_RESET);
         program::SOCKET.iter().chain([&program::SOCK_RELEASE]).chain(resets).all(|name| self.pins.link(name).exists())
-    }
-
-    pub(super) fn release_hook(&mut self) -> Result<&mut CgroupSock, KernelError> {
-        let name = program::SOCK_RELEASE;
-        self.program(name)?.try_into().attempt(|| format!("program {name}"))
-    }
-
-    pub(super) fn socket_hook(&mut self, name: &str) -> Result<&mut CgroupSockAddr, KernelError> {
-        self.program(name)?.try_into().attempt(|| format!("program {name}"))
     }
 }
 

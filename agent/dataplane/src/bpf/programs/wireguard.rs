@@ -3,7 +3,7 @@
 use remuda_abi::names::program;
 
 use super::Programs;
-use crate::error::{Attempt, KernelError};
+use crate::error::KernelError;
 use crate::netlink::Device;
 
 const PROGRAMS: [&str; 2] = [program::WIREGUARD_INGRESS, program::WIREGUARD_EGRESS];
@@ -16,12 +16,7 @@ impl Programs {
     }
 
     fn load_wireguard(&mut self) -> Result<(), KernelError> {
-        for name in PROGRAMS {
-            if self.classifier(name)?.fd().is_err() {
-                self.classifier(name)?.load().attempt(|| format!("load program {name}"))?;
-            }
-        }
-        Ok(())
+        PROGRAMS.iter().try_for_each(|name| self.load_program(name))
     }
 
     /// Attaches both programs to a WireGuard device, or replaces those of an earlier agent.
