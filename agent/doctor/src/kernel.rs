@@ -147,7 +147,7 @@ fn jit(facts: &Facts) -> Finding {
     match facts.jit.as_deref() {
         Some("0") => SECTION.warn(
             "jit",
-            "the BPF JIT compiler is off: packet processing is several times slower",
+            "the BPF JIT compiler is off: the eBPF programs need it, so the agent turns it on",
             "sysctl -w net.core.bpf_jit_enable=1 (persist it in /etc/sysctl.d)",
         ),
         Some(_) => SECTION.ok("jit", "the BPF JIT compiler is on"),

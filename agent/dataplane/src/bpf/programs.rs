@@ -81,6 +81,7 @@ impl Programs {
         is_xdp_local_only: bool,
         has_log: bool,
     ) -> Result<(Programs, Maps, Takeover), KernelError> {
+        probe::enable_jit()?;
         pins.prepare()?;
         pins::recover_maps(pins)?;
         let object = remuda_ebpf_object::decompress();

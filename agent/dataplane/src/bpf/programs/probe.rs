@@ -1,5 +1,8 @@
 //! Probes of the running kernel. Distributions backport BPF features, so its version number decides nothing.
 
+use std::fs;
+use std::path::Path;
+
 use aya::EbpfLoader;
 use aya::util::KernelVersion;
 use remuda_abi::names::program;
@@ -21,6 +24,20 @@ pub fn kernel_has_tcx() -> bool {
         // The query needs privileges, and `remuda doctor` also runs without them.
         Err(_) => KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0)),
     }
+}
+
+/// Turns the JIT compiler on, because the interpreter cannot run a program that has both calls and tail calls.
+pub(super) fn enable_jit() -> Result<(), KernelError> {
+    enable_jit_at(Path::new("/proc/sys/net/core/bpf_jit_enable"))
+}
+
+/// The setting exists only in the first network namespace.
+fn enable_jit_at(setting: &Path) -> Result<(), KernelError> {
+    if fs::read_to_string(setting).is_ok_and(|value| value.trim() == "0") {
+        fs::write(setting, "1").attempt(|| "set net.core.bpf_jit_enable=1, which the eBPF programs need")?;
+        tracing::warn!("set net.core.bpf_jit_enable=1, because the eBPF programs need the JIT compiler");
+    }
+    Ok(())
 }
 
 /// Loads every program that an IPv4 fleet needs, and unloads it again. Nothing is attached or pinned.
@@ -54,6 +71,19 @@ fn rejection(name: &str, log: &str) -> KernelError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_jit_compiler_is_only_turned_on_if_it_is_off() {
+        let dir = tempfile::tempdir().unwrap();
+        let setting = dir.path().join("bpf_jit_enable");
+        enable_jit_at(&setting).unwrap();
+        assert!(!setting.exists());
+        for (before, after) in [("0\n", "1"), ("2\n", "2\n")] {
+            fs::write(&setting, before).unwrap();
+            enable_jit_at(&setting).unwrap();
+            assert_eq!(fs::read_to_string(&setting).unwrap(), after);
+        }
+    }
 
     #[test]
     fn a_rejection_quotes_only_the_verifiers_reason() {
