@@ -22,7 +22,7 @@ use crate::server::sockets::{StartError, failed};
 /// Serves a [`Zone`] over UDP and TCP until it is dropped.
 pub struct Listener {
     addresses: Vec<SocketAddr>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Listener {
@@ -43,12 +43,17 @@ impl Listener {
             server.register_socket(udp);
             tasks.spawn(async move {
                 if let Err(error) = server.block_until_done().await {
-                    tracing::error!("the DNS listener on {address} (udp) stopped: {error}; restart the agent");
+                    tracing::error!("the DNS listener on {address} (udp) stopped: {error}");
                 }
             });
             addresses.push(address);
         }
-        Ok(Listener { addresses, _tasks: tasks })
+        Ok(Listener { addresses, tasks })
+    }
+
+    /// Serves until one of the sockets is no longer served, which only a fault causes.
+    pub async fn stopped(mut self) {
+        self.tasks.join_next().await;
     }
 
     /// The listening addresses, with port 0 resolved.

@@ -20,7 +20,7 @@ use hickory_proto::rr::RecordType;
 use remuda_api::resource::DnsAnswer;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::answer::reply::{Reply, Transport};
 use crate::forward::upstreams::Upstreams;
@@ -40,6 +40,7 @@ pub struct Server {
     pub(crate) shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
     threads: udp::Threads,
+    handles: Vec<AbortHandle>,
     _tasks: JoinSet<()>,
 }
 
@@ -79,17 +80,24 @@ impl Server {
         let (mut threads, mut tasks) = (udp::Threads::new(are_kept), JoinSet::new());
         let (forwards, waiting) = mpsc::unbounded_channel();
         let refreshing = shared.clone();
-        tasks.spawn(async move { refresh(&refreshing.forwarder, &refreshing.counters, due).await });
-        tasks.spawn(udp::forward(waiting, shared.clone()));
+        let mut handles = vec![
+            tasks.spawn(async move { refresh(&refreshing.forwarder, &refreshing.counters, due).await }),
+            tasks.spawn(udp::forward(waiting, shared.clone())),
+        ];
         for Sockets { address, udp, tcp, .. } in sockets {
             for socket in udp {
                 let started = threads.add(socket, shared.clone(), forwards.clone());
                 started.map_err(failed(address, "udp"))?;
             }
             let tcp = TcpListener::from_std(tcp).map_err(failed(address, "tcp"))?;
-            tasks.spawn(tcp::serve(tcp, shared.clone()));
+            handles.push(tasks.spawn(tcp::serve(tcp, shared.clone())));
         }
-        Ok(Server { shared, addresses, threads, _tasks: tasks })
+        Ok(Server { shared, addresses, threads, handles, _tasks: tasks })
+    }
+
+    /// Whether one of its threads or tasks has ended. Before [`Server::end`], only a panic causes that.
+    pub fn has_stopped(&self) -> bool {
+        self.threads.has_stopped() || self.handles.iter().any(AbortHandle::is_finished)
     }
 
     /// No UDP query is taken any more, whoever keeps the sockets.

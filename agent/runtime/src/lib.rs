@@ -20,6 +20,7 @@ pub mod process;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use futures::future::BoxFuture;
 use remuda_agent_model::action::Action;
 use remuda_agent_model::observed::Unit;
 use remuda_api::assignment::{Blob, Container, Registry};
@@ -37,6 +38,9 @@ pub use self::ownership::{Attachment, Probe};
 use self::past_logs::{Key, PastLogs};
 use self::process::ProcessRuntime;
 
+/// The background tasks of the runtimes, with their names. None of them ends.
+pub type Tasks = Vec<(&'static str, BoxFuture<'static, ()>)>;
+
 /// Every unit of this host.
 pub struct Runtimes {
     process: ProcessRuntime,
@@ -52,13 +56,25 @@ pub struct Runtimes {
 impl Runtimes {
     /// Adopts every unit there is: of `data_dir/units`, and of the engine's containers those that bear this node's id.
     pub async fn open(data_dir: &Path, docker: Option<DockerOptions>) -> Result<Runtimes, RuntimeError> {
-        let mut runtimes = Self::with_program(data_dir, Path::new("/proc/self/exe")).await?;
-        if let Some(options) = docker {
-            let (changes, contents) = (runtimes.changes.clone(), runtimes.contents.clone());
-            let past_logs = runtimes.past_logs.clone();
-            runtimes.docker = Some(DockerRuntime::open(data_dir, options, changes, contents, past_logs).await?);
+        let (runtimes, tasks) = Self::open_with_tasks(data_dir, docker).await?;
+        for (_, task) in tasks {
+            tokio::spawn(task);
         }
         Ok(runtimes)
+    }
+
+    /// As [`Runtimes::open`], but the caller must run the background tasks.
+    pub async fn open_with_tasks(
+        data_dir: &Path,
+        docker: Option<DockerOptions>,
+    ) -> Result<(Runtimes, Tasks), RuntimeError> {
+        let mut runtimes = Self::with_program(data_dir, Path::new("/proc/self/exe")).await?;
+        let Some(options) = docker else { return Ok((runtimes, Tasks::new())) };
+        let (changes, contents) = (runtimes.changes.clone(), runtimes.contents.clone());
+        let past_logs = runtimes.past_logs.clone();
+        let (docker, tasks) = DockerRuntime::open(data_dir, options, changes, contents, past_logs).await?;
+        runtimes.docker = Some(docker);
+        Ok((runtimes, tasks))
     }
 
     /// ... without an engine, and with another program to run as holder: for tests, which are not `remuda`.

@@ -30,6 +30,8 @@ mod work;
 
 use std::sync::Arc;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use remuda_agent_runtime::Runtimes;
 use remuda_api::volume::report::VolumeReport;
 use remuda_api::volume::task::Request;
@@ -52,10 +54,19 @@ impl Volumes {
         runtimes: Arc<Runtimes>,
         assigned: watch::Receiver<Assigned>,
     ) -> Option<Volumes> {
+        let (volumes, jobs, survey) = Volumes::with_tasks(runtimes, assigned)?;
+        tasks.spawn(jobs);
+        tasks.spawn(survey);
+        Some(volumes)
+    }
+
+    /// As [`Volumes::spawn`], but the caller must run the two futures: the assigned tasks, and the survey of volumes.
+    pub fn with_tasks(
+        runtimes: Arc<Runtimes>,
+        assigned: watch::Receiver<Assigned>,
+    ) -> Option<(Volumes, BoxFuture<'static, ()>, BoxFuture<'static, ()>)> {
         let host = Arc::new(Host::new(runtimes.storage()?, runtimes));
-        tasks.spawn(runner::run(host.clone(), assigned));
-        tasks.spawn(survey::run(host.clone()));
-        Some(Volumes(host))
+        Some((Volumes(host.clone()), runner::run(host.clone(), assigned).boxed(), survey::run(host).boxed()))
     }
 
     /// The current report. None until there is something to report.

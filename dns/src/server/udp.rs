@@ -59,6 +59,10 @@ impl Threads {
         Ok(())
     }
 
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.threads.iter().any(|(_, thread)| thread.is_finished())
+    }
+
     /// Tells all of them to end, now.
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::Release);

@@ -147,7 +147,7 @@ impl DockerRuntime {
         changes: Changes,
         contents: Contents,
         past_logs: PastLogs,
-    ) -> Result<DockerRuntime, RuntimeError> {
+    ) -> Result<(DockerRuntime, crate::Tasks), RuntimeError> {
         let kept = Kept::at(data_dir);
         let known = kept.load();
         let shared = Arc::new(Shared::new(options, Table::new(changes), kept, contents, past_logs));
@@ -161,12 +161,14 @@ impl DockerRuntime {
             }
         }
         suspension::finish_stops(&shared);
-        tokio::spawn(drill::watch(shared.clone()));
-        tokio::spawn(watch::watch(shared.clone()));
-        tokio::spawn(kept::keep(shared.clone()));
-        tokio::spawn(volume_inventory::watch(shared.clone()));
-        tokio::spawn(data_sources::watch(shared.clone()));
-        Ok(DockerRuntime { shared })
+        let tasks = vec![
+            ("Docker drill cleanup", drill::watch(shared.clone()).boxed()),
+            ("Docker events", watch::watch(shared.clone()).boxed()),
+            ("Docker container cache", kept::keep(shared.clone()).boxed()),
+            ("Docker volume inventory", volume_inventory::watch(shared.clone()).boxed()),
+            ("Docker data sources", data_sources::watch(shared.clone()).boxed()),
+        ];
+        Ok((DockerRuntime { shared }, tasks))
     }
 
     pub(super) fn log_in(&self, registries: &[Registry]) {
