@@ -316,7 +316,7 @@ fn spawn_link(
     tasks.spawn(private_network::keep(host.options.data_dir.clone(), agent.shown.clone(), network));
     let data_dir = host.options.data_dir.clone();
     let (encryptor, encryption) =
-        crate::encryption::Encryptor::new(data_dir, agent.parts.kernel.clone(), problems.clone());
+        crate::encryption::Encryptor::new(data_dir, agent.parts.dataplane(), problems.clone());
     tasks.spawn(encryptor.run(agent.shown.clone()));
     let (results, trials) = watch::channel(Default::default());
     tasks.spawn(remuda_agent_health::trials::run(agent.shown.clone(), agent.parts.runtimes.clone(), results));

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use remuda_agent_model::shown::Shown;
 use tokio::sync::{Notify, mpsc, watch};
 
+use crate::dataplane::LEFT;
 use crate::health::checks;
-use crate::kernel::{Kernel, xdp};
+use crate::kernel::xdp;
 use crate::link::Identity;
 use crate::options::{AgentOptions, FlowRates};
 use crate::peers::Peers;
@@ -52,23 +53,23 @@ impl Agent {
     /// What kernel maps did not take: map, reason, how often.
     pub async fn refusals(&self) -> Vec<(&'static str, &'static str, u64)> {
         let of_names = self.parts.names.lock().await.refusals();
-        [self.parts.kernel.lock().await.as_ref().map_or_else(Vec::new, Kernel::refusals), of_names].concat()
+        let of_kernel = self.parts.dataplane().with(|kernel| kernel.refusals()).await;
+        [of_kernel.unwrap_or_default(), of_names].concat()
     }
 
     /// Slots of the ring arena that are taken, and all there are; None after leaving.
     pub async fn ring_arena(&self) -> Option<(u32, u32)> {
-        self.parts.kernel.lock().await.as_ref().map(Kernel::ring_arena)
+        self.parts.dataplane().with(|kernel| kernel.ring_arena()).await
     }
 
     /// Every dataplane counter and drop reason by name.
     pub async fn counters(&self) -> Result<Vec<(String, u64)>, String> {
-        let kernel = self.parts.kernel.lock().await;
-        let kernel = kernel.as_ref().ok_or("this host has left the fleet")?;
-        kernel.counters().map_err(|error| error.to_string())
+        let counters = self.parts.dataplane().with(|kernel| kernel.counters()).await;
+        counters.ok_or(LEFT)?.map_err(|error| error.to_string())
     }
 
     /// How each uplink meets XDP.
     pub async fn xdp(&self) -> Vec<xdp::Uplink> {
-        self.parts.kernel.lock().await.as_ref().map_or_else(Vec::new, Kernel::xdp)
+        self.parts.dataplane().with(|kernel| kernel.xdp()).await.unwrap_or_default()
     }
 }

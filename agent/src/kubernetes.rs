@@ -161,7 +161,8 @@ pub(crate) fn spawn(
             addresses.send_replace(published_ipv4(&network.borrow_and_update()));
         }
     });
-    let (encryptor, reports) = Encryptor::new(agent.options.data_dir.clone(), kernel.clone(), problems.clone());
+    let (encryptor, reports) =
+        Encryptor::new(agent.options.data_dir.clone(), agent.parts.dataplane(), problems.clone());
     tasks.spawn(encryptor.run(shown.clone()));
     tasks.spawn(forward(reports, encryption));
     tasks.spawn(async move {

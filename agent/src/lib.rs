@@ -15,6 +15,7 @@ pub mod agent;
 mod attached;
 mod cni;
 mod connections;
+mod dataplane;
 mod encryption;
 mod external_dns;
 pub mod facts;

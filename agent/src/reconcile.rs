@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::desired::Desired;
-use crate::kernel::{Kernel, Watch};
+use crate::kernel::Watch;
 use crate::permits;
 use crate::plan::{Differences, History};
 use crate::source::Assignments;
@@ -200,8 +200,7 @@ impl Reconciler {
 
     /// One slice of the look at what others may have done to the maps.
     async fn audit(&self, audit: &mut Audit) -> Look {
-        let mut kernel = self.parts.kernel.lock().await;
-        let slice = kernel.as_mut().map(Kernel::audit);
+        let slice = self.parts.dataplane().with(|kernel| kernel.audit()).await;
         let (differing, is_more) = match slice {
             Some(Ok(slice)) => slice,
             Some(Err(error)) => {
@@ -301,8 +300,7 @@ impl Reconciler {
     async fn remove_dataplane(&self) -> Result<(), String> {
         self.breaks.done().await;
         self.parts.names.lock().await.end();
-        let Some(kernel) = self.parts.kernel.lock().await.take() else { return Ok(()) };
-        kernel.remove_all().await.map_err(|error| error.to_string())
+        self.parts.dataplane().remove().await.map_err(|error| error.to_string())
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::{Mutex, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::action::{Action, Plug};
+use crate::dataplane::Depth;
 use crate::handles::Agent;
 use crate::kernel::{device_name, namespace_facts, netns_cookie};
 use crate::reconcile;
@@ -228,9 +229,7 @@ impl Attachments {
     async fn remove(&self, store: &mut Store, attachment: &Attachment) -> Result<(), Error> {
         let name = self.model(&attachment.container, attachment.ip).name;
         let action = Action::UnplugEndpoint { name, ip: attachment.ip };
-        let mut kernel = self.agent.parts.kernel.lock().await;
-        let unplugged = kernel.as_mut().ok_or_else(stopping)?.apply(&action, None).await;
-        drop(kernel);
+        let unplugged = self.agent.parts.dataplane().apply(&action, None).await.ok_or_else(stopping)?;
         unplugged.map_err(|error| Code::Dataplane.error(error.to_string()))?;
         store.remove(attachment.ip).map_err(|error| Code::Io.error(format!("cannot release the address: {error}")))?;
         self.allow_queries(store).await;
@@ -276,8 +275,7 @@ impl Attachments {
     }
 
     async fn observe(&self) -> Result<ObservedKernel, Error> {
-        let mut kernel = self.agent.parts.kernel.lock().await;
-        let observed = kernel.as_mut().ok_or_else(stopping)?.observe().await;
+        let observed = self.agent.parts.dataplane().observe(Depth::All).await.ok_or_else(stopping)?;
         observed.map_err(|error| Code::Dataplane.error(error.to_string()))
     }
 

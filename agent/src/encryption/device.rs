@@ -1,20 +1,17 @@
 //! Brings one WireGuard device to the state of one epoch.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use remuda_api::assignment::Assignment;
 use remuda_api::encryption::{PORTS, slot};
 use remuda_sys::clock::now_ms;
-use tokio::sync::Mutex;
 
 use super::keys::{self, KeyPair};
 use super::peers::{self, PeerHistory, Sessions};
+use crate::dataplane::Dataplane;
+use crate::kernel::KernelError;
 use crate::kernel::netlink::Netlink;
 use crate::kernel::wireguard::{self, Device};
-use crate::kernel::{Kernel, KernelError};
-
-pub(super) type SharedKernel = Arc<Mutex<Option<Kernel>>>;
 
 /// The agent's state for one of the two devices.
 #[derive(Default)]
@@ -50,12 +47,12 @@ impl Slot {
     /// Creates the device if it is missing, and corrects its configuration.
     pub(super) async fn keep(
         &mut self,
-        kernel: &SharedKernel,
+        dataplane: &Dataplane,
         assignment: &Assignment,
         epoch: u32,
         key: &KeyPair,
     ) -> Result<Sessions, KernelError> {
-        let kept = self.configure(kernel, assignment, epoch, key).await;
+        let kept = self.configure(dataplane, assignment, epoch, key).await;
         // A device that works stays in use although this pass failed.
         match &kept {
             Ok(_) => self.ifindex = self.hooked_ifindex,
@@ -67,14 +64,14 @@ impl Slot {
 
     async fn configure(
         &mut self,
-        kernel: &SharedKernel,
+        dataplane: &Dataplane,
         assignment: &Assignment,
         epoch: u32,
         key: &KeyPair,
     ) -> Result<Sessions, KernelError> {
         let device = Device::open(slot(epoch)).await?;
         let is_first_use = self.hooked_ifindex != device.link.index;
-        kernel.lock().await.as_mut().map_or(Ok(()), |kernel| kernel.hook_wireguard(&device, is_first_use))?;
+        dataplane.with(|kernel| kernel.hook_wireguard(&device, is_first_use)).await.transpose()?;
         self.hooked_ifindex = device.link.index;
         if is_first_use {
             tracing::info!("encrypting with {} on {}", device.implementation(), device.link.name);

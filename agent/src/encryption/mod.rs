@@ -17,10 +17,11 @@ use remuda_api::encryption::{HostReport, Plan, PublicKey, slot};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-use self::device::{SharedKernel, Slot};
+use self::device::Slot;
 pub(crate) use self::keys::forget;
 use self::peers::Sessions;
 use crate::action::Protection;
+use crate::dataplane::Dataplane;
 use crate::kernel::KernelError;
 use crate::problems::Problems;
 
@@ -40,7 +41,7 @@ const HANDSHAKE_LAG_MS: u64 = 60_000;
 /// The task and its state.
 pub(crate) struct Encryptor {
     data_dir: PathBuf,
-    kernel: SharedKernel,
+    dataplane: Dataplane,
     problems: Problems,
     report: watch::Sender<Option<HostReport>>,
     slots: [Slot; 2],
@@ -53,14 +54,14 @@ impl Encryptor {
     /// Also returns the receiver of its reports.
     pub(crate) fn new(
         data_dir: PathBuf,
-        kernel: SharedKernel,
+        dataplane: Dataplane,
         problems: Problems,
     ) -> (Encryptor, watch::Receiver<Option<HostReport>>) {
         let (report, reports) = watch::channel(None);
         // Keys are created before devices and deleted after them.
         let may_exist = [keys::exist(&data_dir); 2];
         let (slots, unwanted_since) = (Default::default(), [None; 2]);
-        (Encryptor { data_dir, kernel, problems, report, slots, unwanted_since, may_exist }, reports)
+        (Encryptor { data_dir, dataplane, problems, report, slots, unwanted_since, may_exist }, reports)
     }
 
     /// Runs until the host leaves the fleet. Without encryption, it only waits for a plan.
@@ -74,7 +75,7 @@ impl Encryptor {
                     changed_at = Instant::now();
                 }
                 if plan_of(assignment).is_some() || self.may_exist.contains(&true) {
-                    if self.kernel.lock().await.is_none() {
+                    if self.dataplane.is_removed().await {
                         return;
                     }
                     let is_settled = self.pass(assignment).await;
@@ -116,7 +117,7 @@ impl Encryptor {
             false
         });
         let ifindexes = [self.slots[0].ifindex, self.slots[1].ifindex];
-        let protection = self.kernel.lock().await.as_mut().map(|kernel| kernel.use_wireguard(ifindexes, slot(in_use)));
+        let protection = self.dataplane.with(|kernel| kernel.use_wireguard(ifindexes, slot(in_use))).await;
         match protection {
             Some(Ok(protection)) if is_clean && protection == Protection::of(&plan) => {
                 report.applied = Some(plan.clone())
@@ -145,7 +146,7 @@ impl Encryptor {
         let device = &mut self.slots[slot(epoch)];
         let key = device.key(&self.data_dir, assignment.node_id, epoch)?;
         report.keys.push(PublicKey { epoch, key: hex::encode(key.public) });
-        device.keep(&self.kernel, assignment, epoch, &key).await
+        device.keep(&self.dataplane, assignment, epoch, &key).await
     }
 
     /// Deletes the devices and keys that the plan no longer has. Returns whether none is left.
@@ -160,7 +161,7 @@ impl Encryptor {
                 self.slots[index].adopt_ifindex(index);
                 continue;
             }
-            self.kernel.lock().await.as_mut().map_or(Ok(()), |kernel| kernel.remove_wireguard(index))?;
+            self.dataplane.with(|kernel| kernel.remove_wireguard(index)).await.transpose()?;
             (self.slots[index], self.may_exist[index]) = (Slot::default(), false);
         }
         if is_clean {

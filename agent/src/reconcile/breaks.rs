@@ -67,7 +67,7 @@ impl Breaks {
 }
 
 async fn break_flows(parts: &Parts, peers: Vec<SocketAddrV4>) -> Result<(), String> {
-    let Some(breaker) = parts.kernel.lock().await.as_ref().map(Breaker::of) else { return Ok(()) };
+    let Some(breaker) = parts.dataplane().with(|kernel| Breaker::of(kernel)).await else { return Ok(()) };
     let (tell, told) = oneshot::channel();
     let work = move || {
         // SAFETY: no pointers. On Linux it holds for this thread and those it starts; refused, they are as urgent as all others.

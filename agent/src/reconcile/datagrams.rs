@@ -40,7 +40,7 @@ impl DatagramMoves {
 }
 
 async fn apply(parts: &Parts, flows: Vec<(SocketAddrV4, SocketAddrV4)>) -> Result<(), String> {
-    let Some(breaker) = parts.kernel.lock().await.as_ref().map(Breaker::of) else { return Ok(()) };
+    let Some(breaker) = parts.dataplane().with(|kernel| Breaker::of(kernel)).await else { return Ok(()) };
     let moved = tokio::task::spawn_blocking(move || breaker?.move_datagrams(&flows)).await;
     moved.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }

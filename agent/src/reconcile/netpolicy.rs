@@ -18,9 +18,8 @@ impl Reconciler {
             denied.tcp.extend(denial.is_tcp_denied.then_some(IpAddr::V4(*ip)));
         }
         self.parts.names.lock().await.deny(denied);
-        let mut kernel = self.parts.kernel.lock().await;
         // The problem is reported, and the next round tries again.
-        let _ = kernel.as_mut().map(|kernel| self.enforce_policy_in(kernel));
+        let _ = self.parts.dataplane().with(|kernel| self.enforce_policy_in(kernel)).await;
     }
 
     /// No container may be connected after an error, because its policy might be missing.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, oneshot, watch};
 
 use crate::action::Plug;
+use crate::dataplane::Dataplane;
 use crate::freshness::Freshness;
 use crate::health::rota::Verdicts;
 use crate::kernel::Kernel;
@@ -36,4 +37,10 @@ pub struct Parts {
     pub health: watch::Receiver<Verdicts>,
     /// Which units may run that must not run twice; None: there is nobody to ask, and all may.
     pub permits: Option<watch::Receiver<Permits>>,
+}
+
+impl Parts {
+    pub(crate) fn dataplane(&self) -> Dataplane {
+        Dataplane::new(self.kernel.clone())
+    }
 }

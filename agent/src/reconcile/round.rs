@@ -9,6 +9,7 @@ use remuda_sys::clock::now_ms;
 use super::disconnected::{Disconnected, has_lost_namespace};
 use super::{Look, Reconciler};
 use crate::action::Action;
+use crate::dataplane::{Depth, LEFT};
 use crate::desired::Desired;
 use crate::health::rota::join;
 use crate::kernel::inbound_flows;
@@ -125,14 +126,12 @@ impl Reconciler {
         unlisted: &BTreeSet<u32>,
     ) -> Result<Observed, String> {
         let flows = if look == Look::Forwarding { BTreeMap::new() } else { self.flows(desired, &units).await };
-        let mut kernel = self.parts.kernel.lock().await;
-        let kernel = kernel.as_mut().ok_or("this host has left the fleet")?;
-        let kernel = match look {
-            Look::All => kernel.observe().await,
-            Look::Forwarding => kernel.recall_forwarding().await,
-            Look::Remembered | Look::None => kernel.recall().await,
+        let depth = match look {
+            Look::All => Depth::All,
+            Look::Forwarding => Depth::Forwarding,
+            Look::Remembered | Look::None => Depth::Recorded,
         };
-        let kernel = kernel.map_err(|error| error.to_string())?;
+        let kernel = self.parts.dataplane().observe(depth).await.ok_or(LEFT)?.map_err(|error| error.to_string())?;
         self.parts.problems.clear("observe");
         let names_generation = self.parts.names.lock().await.generation(unlisted);
         Ok(Observed { kernel, units, flows, names_generation })

@@ -9,6 +9,7 @@ use remuda_sys::clock::now_ms;
 
 use super::Reconciler;
 use crate::action::{Action, Plug};
+use crate::dataplane::LEFT;
 
 /// Entries of the balancer's maps in one go; between two, others get at the kernel's side. Ten milliseconds of work.
 const BALANCED_AT_ONCE: usize = 16_384;
@@ -41,11 +42,9 @@ impl Reconciler {
     /// Steps of the balancer of one kind are written in one go.
     async fn balance(&self, actions: &[&Action]) -> Vec<Result<(), String>> {
         self.breaks.done_with(actions.iter().filter_map(serving)).await;
-        let mut kernel = self.parts.kernel.lock().await;
-        let Some(kernel) = kernel.as_mut() else {
-            return actions.iter().map(|_| Err("this host has left the fleet".to_owned())).collect();
+        let Some(results) = self.parts.dataplane().with(|kernel| kernel.apply_together(actions)).await else {
+            return actions.iter().map(|_| Err(LEFT.to_owned())).collect();
         };
-        let results = kernel.apply_together(actions);
         results.into_iter().map(|result| result.map_err(|error| error.to_string())).collect()
     }
 
@@ -73,12 +72,11 @@ impl Reconciler {
     }
 
     async fn apply_in(&self, action: &Action, netns: Option<&Path>) -> Result<(), String> {
-        let mut kernel = self.parts.kernel.lock().await;
-        let kernel = kernel.as_mut().ok_or("this host has left the fleet")?;
+        let dataplane = self.parts.dataplane();
         if matches!(action, Action::PlugEndpoint(_)) {
-            self.enforce_policy_in(kernel)?;
+            dataplane.with(|kernel| self.enforce_policy_in(kernel)).await.ok_or(LEFT)??;
         }
-        kernel.apply(action, netns).await.map_err(|error| error.to_string())
+        dataplane.apply(action, netns).await.ok_or(LEFT)?.map_err(|error| error.to_string())
     }
 
     /// These steps were tried; returns those that failed.
