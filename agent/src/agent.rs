@@ -1,38 +1,37 @@
 //! One agent from its first check to its last signal.
 
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::FutureExt;
 use remuda_agent_volumes::{Assigned, Volumes};
 use remuda_dns::external::Zone;
-use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
-use tokio::task::JoinSet;
 
 use crate::facts::{self, Host, Network};
 use crate::freshness::Freshness;
 pub use crate::handles::Agent;
 use crate::health::rota::Verdicts;
-use crate::health::{checks, commands, kept};
+use crate::health::{checks, kept};
 use crate::ingress::upgrade;
 use crate::kernel::{Kernel, KernelOptions, running_abi};
 use crate::link::{self, Identity};
 use crate::names::Names;
 use crate::options::{AgentOptions, AssignmentSource};
-use crate::orders::{self, session};
 use crate::peers::Peers;
 use crate::permits::Permits;
 use crate::problems::Problems;
 use crate::reconcile::{Ended, Parts, Reconciler};
-use crate::report::{self, Seen};
+use crate::runner::{Health, Runner};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
-use crate::source::{Assignments, file, stored, stream};
-use crate::upkeep::{floating, flows, heap, network, pins, private_network, ways};
-use crate::{admin, cni, external_dns, images, kubernetes, leftovers, peers, permits, preflight, see, telemetry};
+use crate::source::{Assignments, file, stream};
+use crate::tasks::{self, Inputs};
+use crate::{admin, cni, external_dns, kubernetes, leftovers, preflight, telemetry};
 
 /// Requests come from people, one at a time.
 const REQUESTS_MAX: usize = 8;
@@ -43,7 +42,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Runs until SIGTERM or SIGINT, or until this host has left the fleet. Containers and dataplane stay when it ends;
 /// the next agent with the same data directory goes on from what it finds.
 ///
-/// Errors say what stands in the way and what to do; nothing is left behind then.
+/// Errors say what stands in the way and what to do; nothing is left behind then. The failure of a task is an error too.
+/// If this future cannot return it within a second, because its thread is blocked, the process exits with status 1.
 pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
     preflight::machine()?;
     let network = facts::network(&options).map_err(anyhow::Error::msg)?;
@@ -54,17 +54,25 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
     let (problems, freshness) = (Problems::default(), Freshness::default());
     let mut terminated = signal(SignalKind::terminate())?;
     let mut interrupted = signal(SignalKind::interrupt())?;
-    let work = async {
+    let health = Health::of_process();
+    let mut runner = Runner::new(&host.options.data_dir, problems.clone(), health.clone());
+    let mut work = pin!(async {
+        let runner = &mut runner;
         match &host.options.source {
             AssignmentSource::File(path) => {
-                let assignments = file::follow(path, &host.uplinks.names, problems.clone(), freshness.clone())
-                    .with_context(|| format!("watch the directory of {}", path.display()))?;
-                serve(&host, network, assignments, (None, None), (problems, freshness)).await
+                let (assignments, follower) =
+                    file::prepare(path, &host.uplinks.names, problems.clone(), freshness.clone())
+                        .with_context(|| format!("watch the directory of {}", path.display()))?;
+                tasks::start_source(runner, follower.map(Ok).boxed(), None);
+                serve(runner, &host, network, assignments, (None, None), (problems, freshness)).await
             }
             AssignmentSource::Kubernetes(cluster) => {
-                let shared = (problems.clone(), freshness);
-                let agent = |assignments, feedback| serve(&host, network, assignments, (None, Some(feedback)), shared);
-                kubernetes::run(&host, cluster, problems, agent).await?;
+                let kubernetes::Source { assignments, feedback, client, follower } =
+                    kubernetes::prepare(&host, cluster, problems.clone())?;
+                tasks::start_source(runner, follower, Some(client));
+                kubernetes::await_assignment(&host.options, assignments.clone(), problems.clone()).await?;
+                serve(runner, &host, network, assignments, (None, Some(feedback)), (problems, freshness)).await?;
+                kubernetes::forget(&host.options.data_dir).context("clean the data directory")?;
                 drop(lock);
                 kubernetes::idle(&host.options).await
             }
@@ -74,14 +82,16 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
                 facts::underlay::store(&host.options.data_dir, &host.uplinks);
                 let (assignments, volume_tasks, stream) =
                     stream::prepare(&host, identity.clone(), problems.clone(), freshness.clone());
-                let loaded = upgrade::spawn_stream(stream, &assignments, running_abi(identity.node_id()));
+                let (loaded, stream) = upgrade::delay_stream(stream, &assignments, running_abi(identity.node_id()));
+                tasks::start_source(runner, stream.map(Ok).boxed(), None);
                 let server = ServerLink { identity, volume_tasks, loaded };
-                serve(&host, network, assignments, (Some(server), None), (problems, freshness)).await
+                serve(runner, &host, network, assignments, (Some(server), None), (problems, freshness)).await
             }
         }
-    };
-    tokio::select! {
-        result = work => result,
+    });
+    let result = tokio::select! {
+        result = &mut work => result,
+        failure = health.failure() => Err(anyhow::Error::msg(failure)),
         _ = terminated.recv() => {
             tracing::info!("stopping; containers and the dataplane keep running");
             Ok(())
@@ -90,7 +100,10 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
             tracing::info!("interrupted; containers and the dataplane keep running");
             Ok(())
         }
-    }
+    };
+    // Before `work` is dropped, which closes the channels of the tasks.
+    health.stop();
+    result
 }
 
 /// Joins the fleet and stores this host's identity in the data directory. Starts nothing and does not touch the kernel.
@@ -124,6 +137,7 @@ struct ServerLink {
 
 /// Everything after the source is known: kernel, runtimes, names, the loop, and who may watch it.
 async fn serve(
+    runner: &mut Runner,
     host: &Host,
     network: Network,
     mut assignments: Assignments,
@@ -137,31 +151,33 @@ async fn serve(
         None => None,
     };
     let zone = Zone::default();
-    let _external_dns = external_dns::listen(host, &zone).await?;
+    let dns_listener = external_dns::listen(host, &zone).await?;
     let admin = admin::listen(&options.data_dir).context("open the admin socket")?;
     let node_id = match &identity {
         Some(identity) => identity.node_id(),
         None => first_node_id(&mut assignments).await?,
     };
-    let cni = cni::open(options, &mut assignments)?;
+    let (cni, overlay) = cni::open(options, &mut assignments)?.unzip();
+    tasks::start_early(runner, dns_listener, overlay);
     let (verdicts, health) = watch::channel(kept::load(&options.data_dir));
     let fleet = identity.as_ref().map_or_else(|| FILE_FLEET.to_owned(), |identity| identity.fleet());
     let (permits, permitted) = watch::channel(Permits::load(&options.data_dir));
-    let mut parts = parts(host, &network, (fleet, node_id), (problems, freshness), health, zone).await?;
+    let mut parts = parts(runner, host, &network, (fleet, node_id), (problems, freshness), health, zone).await?;
     if let Some(loaded) = loaded {
         let _ = loaded.send(()); // fails if the stream has ended
     }
     parts.permits = identity.as_ref().map(|_| permitted);
     let (results, checks) = watch::channel(checks::Results::new());
     let (requests, asked) = mpsc::channel(REQUESTS_MAX);
-    let ingress = crate::ingress::run(assignments.clone(), parts.runtimes.clone(), parts.problems.clone());
-    let (reconciler, shown) = Reconciler::new(parts.clone(), node_id, assignments, asked);
+    let (mut reconciler, shown) = Reconciler::new(parts.clone(), node_id, assignments.clone(), asked);
     let peers = identity.as_ref().map_or_else(Peers::default, |identity| Peers::new(identity.is_back()));
-    let mut tasks = JoinSet::new();
-    let stats = telemetry::measure(&mut tasks, shown.clone(), &parts);
+    let (stats, usage) = telemetry::measure(shown.clone(), &parts);
+    let volumes = volume_tasks.and_then(|assigned| Volumes::with_tasks(parts.runtimes.clone(), assigned));
+    let (handle, volumes) = volumes.map(|(handle, assigned, survey)| (handle, (assigned, survey))).unzip();
     let agent = Agent {
         stats,
-        volumes: volume_tasks.and_then(|assigned| Volumes::spawn(&mut tasks, parts.runtimes.clone(), assigned)),
+        volumes: handle,
+        health: runner.health(),
         node_id,
         options: Arc::new(options.clone()),
         flow_rates: options.flow_rates,
@@ -170,31 +186,35 @@ async fn serve(
         checks,
         requests,
         peers,
-        identity: identity.clone(),
+        identity,
         answered: Arc::default(),
         lately: Lately::default(),
     };
-    tasks.spawn(ingress);
-    cni::spawn(&mut tasks, cni, &agent);
-    let network = watch::Sender::new(network);
-    kubernetes::spawn(&mut tasks, cluster, &agent, network.subscribe());
-    tasks.spawn(checks::run(agent.shown.clone(), results));
-    tasks.spawn(ways::keep(agent.parts.kernel.clone(), agent.parts.problems.clone()));
-    tasks.spawn(pins::keep(agent.parts.kernel.clone(), node_id, agent.parts.problems.clone()));
-    if let Some(identity) = identity.clone() {
-        let (data_dir, problems) = (options.data_dir.clone(), agent.parts.problems.clone());
-        tasks.spawn(permits::keep(identity, agent.shown.clone(), permits, data_dir, problems));
+    let (network, checks) = (watch::Sender::new(network), results);
+    let inputs =
+        Inputs { network, assignments, admin, metrics, cni, cluster, permits, verdicts, checks, usage, volumes };
+    tasks::start(runner, host, &agent, &reconciler, inputs);
+    tracing::info!("agent of host {} (node {node_id}) at {}", options.name, host.uplinks.underlay_address());
+    // On the thread that waits for the agent, and in no task: its calls of the kernel block, and tasks that it woke (the report
+    // of a death) would wait behind it on the same worker.
+    if reconciler.run_loop().await == Ended::Left {
+        leave(runner, &agent).await;
     }
-    tasks.spawn(commands::run(agent.shown.clone(), agent.parts.runtimes.clone(), options.data_dir.clone(), verdicts));
-    match metrics {
-        Some(listener) => tasks.spawn(telemetry::serve_on(listener, agent.clone())),
-        None => tasks.spawn(telemetry::serve(agent.clone())),
-    };
-    watch_and_work(host, network, agent, reconciler, admin, identity, tasks).await;
     Ok(())
 }
 
+/// Deletes the stored files. A failure is only logged, because a service manager would restart an agent that fails.
+async fn leave(runner: &mut Runner, agent: &Agent) {
+    agent.health.stop();
+    let _ = tokio::time::timeout(ANSWER_MAX, agent.answered.notified()).await;
+    for failure in runner.leave().await {
+        tracing::warn!("{failure}; remove it manually");
+    }
+    tracing::info!("this host has left the fleet");
+}
+
 async fn parts(
+    runner: &mut Runner,
     host: &Host,
     network: &Network,
     (fleet, node_id): (String, u16),
@@ -224,7 +244,9 @@ async fn parts(
         host: options.name.clone(),
         problems: problems.clone(),
     });
-    let runtimes = Runtimes::open(&options.data_dir, docker).await.context("find this host's containers")?;
+    let (runtimes, background) =
+        Runtimes::open_with_tasks(&options.data_dir, docker).await.context("find this host's containers")?;
+    tasks::start_runtimes(runner, background);
     let host_ips = uplinks.frontend_ips.iter().map(|ip| IpAddr::V4(*ip)).collect();
     let names =
         Names::new(host_ips, node_id).kept(&options.data_dir).with_zone(zone).with_policy(kernel.policy_maps()?);
@@ -245,117 +267,4 @@ async fn first_node_id(assignments: &mut Assignments) -> anyhow::Result<u16> {
     let held = assignments.wait_for(Option::is_some).await.context("the assignment file is no longer being watched")?;
     let node_id = held.as_ref().map_or(0, |held| held.told.rest().node_id);
     Ok(u16::try_from(node_id)?)
-}
-
-/// Ends when the loop does: it has left the fleet. All other tasks end with it.
-async fn watch_and_work(
-    host: &Host,
-    network: watch::Sender<Network>,
-    agent: Agent,
-    reconciler: Reconciler,
-    admin: UnixListener,
-    identity: Option<Arc<Identity>>,
-    mut tasks: JoinSet<()>,
-) {
-    tasks.spawn(admin::serve(admin, agent.clone()));
-    tasks.spawn(see::drops::drain(agent.node_id, agent.lately.clone()));
-    tasks.spawn(see::drops::tell_whether_anybody_listens(agent.lately.clone(), agent.parts.kernel.clone()));
-    tasks.spawn(flows::reap_flows(agent.parts.kernel.clone()));
-    let (kernel, problems) = (agent.parts.kernel.clone(), agent.parts.problems.clone());
-    tasks.spawn(
-        crate::upkeep::native::Router { kernel, shown: agent.shown.clone(), peers: agent.peers.clone(), problems }
-            .run(),
-    );
-    tasks.spawn(heap::trim_after_changes(agent.shown.clone()));
-    follow_network(&mut tasks, &network, &agent);
-    let handles = (agent.parts.kernel.clone(), agent.parts.runtimes.clone(), agent.parts.problems.clone());
-    let connections =
-        crate::connections::spawn(&mut tasks, handles, agent.shown.clone(), host.options.data_dir.clone());
-    if let Some(identity) = identity.clone() {
-        spawn_link(&mut tasks, host, network, identity, &agent, connections);
-        tasks.spawn(see::nat::watch(agent.lately.clone(), agent.peers.clone()));
-        peers::spawn(&mut tasks, agent.shown.clone(), agent.peers.clone(), agent.parts.problems.clone());
-    }
-    let (node_id, name) = (agent.node_id, &host.options.name);
-    tracing::info!("agent of host {name} (node {node_id}) at {}", host.uplinks.underlay_address());
-    let answered = agent.answered.clone();
-    drop(agent);
-    // On the thread that waits for the agent, and in no task: its calls of the kernel block, and tasks that it woke (the report
-    // of a death) would wait behind it on the same worker.
-    if reconciler.run().await == Ended::Left {
-        let _ = tokio::time::timeout(ANSWER_MAX, answered.notified()).await;
-        forget(&host.options, identity.as_deref());
-    }
-}
-
-/// Starts the tasks that follow the host's interfaces and firewall.
-fn follow_network(tasks: &mut JoinSet<()>, network: &watch::Sender<Network>, agent: &Agent) {
-    let (options, shown) = (agent.options.clone(), agent.shown.clone());
-    let (kernel, problems) = (agent.parts.kernel.clone(), agent.parts.problems.clone());
-    tasks.spawn(network::keep_firewall(kernel.clone(), problems.clone()));
-    tasks.spawn(network::Follower { options, kernel, shown, network: network.clone(), problems }.run());
-}
-
-/// Starts what needs the running agent: reports, orders, renewal.
-fn spawn_link(
-    tasks: &mut JoinSet<()>,
-    host: &Host,
-    network: watch::Sender<Network>,
-    identity: Arc<Identity>,
-    agent: &Agent,
-    connections: crate::connections::Connections,
-) {
-    let (agent, problems) = (agent.clone(), agent.parts.problems.clone());
-    let (current, facts) = watch::channel(None);
-    let gathered = report::facts_of(host.clone());
-    tasks.spawn(floating::follow_holders(agent.peers.clone(), agent.parts.kernel.clone(), problems.clone()));
-    let (shown, peers) = (agent.shown.clone(), agent.peers.clone());
-    tasks.spawn(floating::elect(agent.node_id, shown, network.subscribe(), peers, problems.clone()));
-    let announcements = agent.peers.floating().view.subscribe();
-    tasks.spawn(network::update_facts(agent.options.clone(), gathered, network.subscribe(), announcements, current));
-    tasks.spawn(private_network::keep(host.options.data_dir.clone(), agent.shown.clone(), network));
-    let data_dir = host.options.data_dir.clone();
-    let (encryptor, encryption) =
-        crate::encryption::Encryptor::new(data_dir, agent.parts.dataplane(), problems.clone());
-    tasks.spawn(encryptor.run(agent.shown.clone()));
-    let (results, trials) = watch::channel(Default::default());
-    tasks.spawn(remuda_agent_health::trials::run(agent.shown.clone(), agent.parts.runtimes.clone(), results));
-    let seen = Seen {
-        trials,
-        wake: report::watch_sleepers(tasks, agent.lately.clone(), agent.parts.runtimes.clone(), agent.shown.clone()),
-        inspection: crate::inspection::spawn(tasks, host, &agent),
-        volumes: agent.volumes.as_ref().map_or_else(|| watch::channel(None).1, Volumes::reports),
-        connections,
-        encryption,
-        shown: agent.shown.clone(),
-        checks: agent.checks.clone(),
-        stats: agent.stats.clone(),
-        peers: agent.peers.clone(),
-        problems: problems.clone(),
-        facts,
-    };
-    agent.parts.runtimes.relay_docker_api(link::docker_api::relay(identity.clone()));
-    tasks.spawn(link::metadata::run(identity.clone(), agent.shown.clone(), problems.clone()));
-    let images = images::spawn(tasks, identity.clone(), agent.parts.runtimes.images(), &agent.shown);
-    tasks.spawn(report::run_with_images(identity.clone(), seen, images));
-    tasks.spawn(orders::run(identity.clone(), move |client, order| session::answer(client, agent.clone(), order)));
-    tasks.spawn(identity.renew_in_time(problems));
-}
-
-/// After leaving, the data directory holds no assignment, no identity and no socket any more.
-fn forget(options: &AgentOptions, identity: Option<&Identity>) {
-    let forgotten = stored::forget(&options.data_dir)
-        .and_then(|()| kept::forget(&options.data_dir))
-        .and_then(|()| permits::forget(&options.data_dir))
-        .and_then(|()| crate::connections::forget(&options.data_dir))
-        .and_then(|()| crate::encryption::forget(&options.data_dir))
-        .and_then(|()| facts::membership::forget(&options.data_dir))
-        .and_then(|()| facts::underlay::forget(&options.data_dir))
-        .and_then(|()| identity.map_or(Ok(()), Identity::forget))
-        .and_then(|()| cni::forget(options));
-    if let Err(error) = forgotten {
-        tracing::warn!("{}: {error}; remove it manually", options.data_dir.display());
-    }
-    let _ = std::fs::remove_file(options.data_dir.join(admin::SOCKET));
-    tracing::info!("this host has left the fleet");
 }

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 
 use crate::action::Action;
 use crate::kernel::{Kernel, KernelError};
+use crate::runner::blocking;
 
 /// The error for an operation that finds no dataplane.
 pub(crate) const LEFT: &str = "this host has left the fleet";
@@ -37,6 +38,15 @@ impl Dataplane {
     pub(crate) async fn with<T>(&self, work: impl FnOnce(&mut Kernel) -> T) -> Option<T> {
         let mut kernel = self.0.lock().await;
         Some(work(kernel.as_mut()?))
+    }
+
+    /// As [`Dataplane::with`], but off the runtime's threads, because `work` may start other programs.
+    pub(crate) async fn with_blocking(
+        &self,
+        work: impl FnOnce(&mut Kernel) -> Result<(), KernelError> + Send + 'static,
+    ) -> Option<Result<(), KernelError>> {
+        let mut kernel = self.0.clone().lock_owned().await;
+        blocking(move || kernel.as_mut().map(work)).await
     }
 
     pub(crate) async fn is_removed(&self) -> bool {

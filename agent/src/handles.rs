@@ -12,6 +12,7 @@ use crate::link::Identity;
 use crate::options::{AgentOptions, FlowRates};
 use crate::peers::Peers;
 use crate::reconcile::{Parts, Request};
+use crate::runner::Health;
 use crate::see::drops::Lately;
 use crate::see::{HostHandles, Observer};
 
@@ -39,6 +40,7 @@ pub struct Agent {
     pub stats: remuda_agent_stats::Latest,
     /// None without Docker or without a server.
     pub(crate) volumes: Option<remuda_agent_volumes::Volumes>,
+    pub(crate) health: Health,
 }
 
 impl Agent {

@@ -5,18 +5,18 @@
 
 mod disks;
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use remuda_agent_dataplane::netlink::inbound::listening_ports;
 use remuda_agent_model::shown::Shown;
-use remuda_api::inspection::{INTERVAL_MS, Inspection, Listeners};
+use remuda_api::inspection::{Inspection, Listeners};
 use remuda_api::link::ContainerStatus;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use self::disks::Disks;
 use crate::facts::Host;
 use crate::handles::Agent;
+use crate::runner::{Next, Outcome, Step, blocking};
 use crate::runtime::Runtimes;
 
 /// A container with more listeners is left out, to keep the reports small.
@@ -25,19 +25,30 @@ const PORTS_MAX: usize = 1024;
 /// The latest result.
 pub(crate) type Latest = watch::Receiver<Option<Inspection>>;
 
-pub(crate) fn spawn(tasks: &mut JoinSet<()>, host: &Host, agent: &Agent) -> Latest {
-    let (shown, runtimes) = (agent.shown.clone(), agent.parts.runtimes.clone());
-    let (publish, latest) = watch::channel(None);
-    let mut disks = Disks::new(host.options.data_dir.clone(), host.engine.clone());
-    tasks.spawn(async move {
-        loop {
-            let (disks, shown, runtimes) = (disks.measure().await, shown.borrow().clone(), runtimes.clone());
-            let listeners = tokio::task::spawn_blocking(move || listeners(&shown, &runtimes)).await.unwrap_or_default();
-            publish.send_replace(Some(Inspection { disks, listeners }));
-            tokio::time::sleep(Duration::from_millis(INTERVAL_MS)).await;
-        }
-    });
-    latest
+/// The step that inspects the host.
+pub(crate) struct Inspector {
+    disks: Disks,
+    shown: watch::Receiver<Arc<Shown>>,
+    runtimes: Arc<Runtimes>,
+    publish: watch::Sender<Option<Inspection>>,
+}
+
+impl Inspector {
+    pub(crate) fn new(host: &Host, agent: &Agent) -> (Inspector, Latest) {
+        let (publish, latest) = watch::channel(None);
+        let disks = Disks::new(host.options.data_dir.clone(), host.engine.clone());
+        (Inspector { disks, shown: agent.shown.clone(), runtimes: agent.parts.runtimes.clone(), publish }, latest)
+    }
+}
+
+impl Step for Inspector {
+    async fn run(&mut self) -> Outcome {
+        let disks = self.disks.measure().await;
+        let (shown, runtimes) = (self.shown.borrow().clone(), self.runtimes.clone());
+        let listeners = blocking(move || listeners(&shown, &runtimes)).await;
+        self.publish.send_replace(Some(Inspection { disks, listeners }));
+        Ok(Next::Wait)
+    }
 }
 
 fn listeners(shown: &Shown, runtimes: &Runtimes) -> Vec<Listeners> {

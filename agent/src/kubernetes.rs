@@ -7,26 +7,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, bail};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use remuda_abi::addr::{METRICS_PORT, TUNNEL_PORT};
 pub use remuda_agent_kubernetes::rollout::await_daemon_set;
 use remuda_agent_kubernetes::{Options, Update};
+use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::floating::Announcement;
 use remuda_api::encryption::HostReport;
 use remuda_api::tunnel::OVERHEAD_BYTES;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 
 use crate::desired::{desired, desired_after};
-use crate::encryption::Encryptor;
 use crate::facts::{Host, Network};
-use crate::handles::Agent;
 use crate::options::{AgentOptions, KubernetesOptions};
 use crate::problems::Problems;
+use crate::runner::remove;
 use crate::source::stored::{self, Store};
 use crate::source::{Assignments, Held};
 use crate::told::Told;
-use crate::upkeep::floating;
-use crate::{leftovers, peers, telemetry};
+use crate::{connections, encryption, leftovers, telemetry};
 
 /// Exists in the data directory of an agent that runs with `--kubernetes`.
 pub const MARKER_FILE: &str = "kubernetes";
@@ -39,20 +39,25 @@ const STORE_PROBLEM: &str = "stored assignment";
 
 /// What the source needs from the running agent.
 pub(crate) struct Feedback {
-    addresses: watch::Sender<Vec<Ipv4Addr>>,
-    encryption: watch::Sender<Option<HostReport>>,
-    announcements: watch::Sender<Vec<Announcement>>,
-    is_ready: Arc<AtomicBool>,
-    has_pool: bool,
+    pub(crate) addresses: watch::Sender<Vec<Ipv4Addr>>,
+    pub(crate) encryption: watch::Sender<Option<HostReport>>,
+    pub(crate) announcements: watch::Sender<Vec<Announcement>>,
+    pub(crate) is_ready: Arc<AtomicBool>,
+    pub(crate) has_pool: bool,
 }
 
-/// Follows the cluster, and runs `serve` once there is an assignment. Returns when `serve` does.
-pub(crate) async fn run<F: Future<Output = anyhow::Result<()>>>(
-    host: &Host,
-    cluster: &KubernetesOptions,
-    problems: Problems,
-    serve: impl FnOnce(Assignments, Feedback) -> F,
-) -> anyhow::Result<()> {
+/// The cluster as a source of assignments. Nothing connects until the caller runs both futures.
+pub(crate) struct Source {
+    pub(crate) assignments: Assignments,
+    pub(crate) feedback: Feedback,
+    /// Watches the API server.
+    pub(crate) client: BoxFuture<'static, anyhow::Result<()>>,
+    /// Turns the client's updates into assignments.
+    pub(crate) follower: BoxFuture<'static, anyhow::Result<()>>,
+}
+
+/// Marks the data directory as a node's, and reads the stored assignment.
+pub(crate) fn prepare(host: &Host, cluster: &KubernetesOptions, problems: Problems) -> anyhow::Result<Source> {
     let data_dir = &host.options.data_dir;
     if data_dir.join("agent.node").exists() {
         bail!("{} belongs to a host of a Remuda fleet: run `remuda leave` first", data_dir.display());
@@ -63,7 +68,7 @@ pub(crate) async fn run<F: Future<Output = anyhow::Result<()>>>(
     let held = stored.and_then(|assignment| Held::whole(assignment, &host.uplinks.names, false).ok());
     let backends = held.iter().flat_map(|held| held.desired.backends.values()).map(|b| (b.id, b.ip, b.port)).collect();
     let latest = held.as_ref().map(|held| held.told.clone()).unwrap_or_default();
-    let (sender, mut assignments) = watch::channel(held.map(Arc::new));
+    let (sender, assignments) = watch::channel(held.map(Arc::new));
     let (encryption, reports) = watch::channel(None);
     // The first assignment must have them, or it would remove their routes from the maps.
     let network = crate::facts::network(&host.options).map_err(anyhow::Error::msg)?;
@@ -81,34 +86,23 @@ pub(crate) async fn run<F: Future<Output = anyhow::Result<()>>>(
     };
     // With room for one update, the source merges the changes that arrive while the agent is busy.
     let (updates, received) = mpsc::channel(1);
-    let mut tasks = JoinSet::new();
-    tasks.spawn(remuda_agent_kubernetes::run(source_options(host, cluster), node, updates));
-    let follower = Follower { store, latest, sender, uplinks: host.uplinks.names.clone(), problems: problems.clone() };
-    tasks.spawn(follower.run(received));
-    let work = async {
-        let status = move || [vec!["waiting for the API server".to_owned()], problems.lines()].concat().join("\n");
-        tokio::select! {
-            Err(error) = telemetry::serve_probes(probe_address(&host.options), status) => return Err(error),
-            () = async { drop(assignments.wait_for(Option::is_some).await) } => {}
-        }
-        serve(assignments, feedback).await
-    };
-    tokio::select! {
-        biased;
-        error = first_error(&mut tasks) => return Err(error),
-        served = work => served?,
-    }
-    tasks.shutdown().await;
-    forget(data_dir).context("clean the data directory")
+    let client = remuda_agent_kubernetes::run(source_options(host, cluster), node, updates).boxed();
+    let follower = Follower { store, latest, sender, uplinks: host.uplinks.names.clone(), problems };
+    Ok(Source { assignments, feedback, client, follower: follower.run(received).boxed() })
 }
 
-async fn first_error(tasks: &mut JoinSet<anyhow::Result<()>>) -> anyhow::Error {
-    while let Some(ended) = tasks.join_next().await {
-        if let Err(error) = ended.map_err(anyhow::Error::from).and_then(|outcome| outcome) {
-            return error;
-        }
+/// Serves the kubelet's probes until there is an assignment.
+pub(crate) async fn await_assignment(
+    options: &AgentOptions,
+    mut assignments: Assignments,
+    problems: Problems,
+) -> anyhow::Result<()> {
+    let status = move || [vec!["waiting for the API server".to_owned()], problems.lines()].concat().join("\n");
+    tokio::select! {
+        served = telemetry::serve_probes(probe_address(options), status) => served,
+        // If the source has failed, the runner ends the agent with its error.
+        true = async { assignments.wait_for(Option::is_some).await.is_ok() } => Ok(()),
     }
-    anyhow::anyhow!("the watch of the API server has ended")
 }
 
 fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
@@ -139,38 +133,19 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
     }
 }
 
-/// Starts the tasks that a server connection would otherwise start.
-pub(crate) fn spawn(
-    tasks: &mut JoinSet<()>,
-    feedback: Option<Feedback>,
-    agent: &Agent,
-    mut network: watch::Receiver<Network>,
-) {
-    let Some(Feedback { addresses, encryption, announcements, is_ready, has_pool }) = feedback else { return };
-    let (kernel, problems, mut shown) = (&agent.parts.kernel, &agent.parts.problems, agent.shown.clone());
-    // Without a pool, this only releases the addresses of an earlier agent.
-    tasks.spawn(floating::elect(agent.node_id, shown.clone(), network.clone(), agent.peers.clone(), problems.clone()));
-    if has_pool {
-        peers::spawn(tasks, shown.clone(), agent.peers.clone(), problems.clone());
-        tasks.spawn(floating::follow_holders(agent.peers.clone(), kernel.clone(), problems.clone()));
-        tasks.spawn(forward(agent.peers.floating().view.subscribe(), announcements));
+pub(crate) async fn publish_addresses(mut network: watch::Receiver<Network>, addresses: watch::Sender<Vec<Ipv4Addr>>) {
+    network.mark_changed();
+    while network.changed().await.is_ok() {
+        addresses.send_replace(published_ipv4(&network.borrow_and_update()));
     }
-    tasks.spawn(async move {
-        network.mark_changed();
-        while network.changed().await.is_ok() {
-            addresses.send_replace(published_ipv4(&network.borrow_and_update()));
-        }
-    });
-    let (encryptor, reports) =
-        Encryptor::new(agent.options.data_dir.clone(), agent.parts.dataplane(), problems.clone());
-    tasks.spawn(encryptor.run(shown.clone()));
-    tasks.spawn(forward(reports, encryption));
-    tasks.spawn(async move {
-        is_ready.store(shown.wait_for(|shown| shown.is_applied).await.is_ok(), Ordering::Relaxed);
-    });
 }
 
-async fn forward<T: Clone>(mut from: watch::Receiver<T>, to: watch::Sender<T>) {
+pub(crate) async fn mark_ready(mut shown: watch::Receiver<Arc<Shown>>, is_ready: Arc<AtomicBool>) {
+    let is_applied = shown.wait_for(|shown| shown.is_applied).await.is_ok();
+    is_ready.store(is_applied, Ordering::Relaxed);
+}
+
+pub(crate) async fn forward<T: Clone>(mut from: watch::Receiver<T>, to: watch::Sender<T>) {
     while from.changed().await.is_ok() {
         to.send_replace(from.borrow_and_update().clone());
     }
@@ -260,20 +235,16 @@ fn probe_address(options: &AgentOptions) -> SocketAddr {
 /// Removes the dataplane and the state of a node whose agent is not running. Errors if it is.
 pub async fn clean_node(data_dir: &Path) -> anyhow::Result<()> {
     leftovers::remove_all(data_dir, None).await?;
-    crate::encryption::forget(data_dir)?;
-    crate::connections::forget(data_dir)?;
-    for directory in [remuda_cni::store::DIRECTORY, "rings"] {
-        ignore_missing(std::fs::remove_dir_all(data_dir.join(directory)))?;
+    let mut removed: io::Result<()> = Ok(());
+    for file in [encryption::DIRECTORY, connections::FILE, remuda_cni::store::DIRECTORY, "rings"] {
+        removed = removed.and(remove(&data_dir.join(file)));
     }
+    removed?;
     Ok(forget(data_dir)?)
 }
 
 /// The marker goes last, so an interrupted cleanup can be repeated.
-fn forget(data_dir: &Path) -> io::Result<()> {
+pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     stored::forget(data_dir)?;
-    ignore_missing(std::fs::remove_file(data_dir.join(MARKER_FILE)))
-}
-
-fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
-    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    remove(&data_dir.join(MARKER_FILE))
 }

@@ -1,8 +1,8 @@
 //! The per-host daemon. It makes the kernel and the container runtimes match the assignment, and reports the result.
 //!
-//! [`agent`] starts every task. Assignments arrive from a [`source`], over the server connection ([`link`]) or from a
+//! [`agent`] starts the [`tasks`] under one [`runner`]. Assignments arrive from a [`source`], over the server connection ([`link`]) or from a
 //! file. The [`reconcile`] loop compares [`desired`] with [`observed`] state, and applies the resulting [`plan`]
-//! through [`kernel`], [`runtime`] and [`names`]. [`report`] sends the [`status`] of containers to the server, with
+//! through the [`dataplane`], [`runtime`] and [`names`]. [`report`] sends the [`status`] of containers to the server, with
 //! the results of [`health`] checks and of gossip with [`peers`].
 //!
 //! Operators reach the agent through [`orders`] from the server, the [`admin`] socket and [`telemetry`]. [`see`]
@@ -34,8 +34,10 @@ pub mod peers;
 pub mod permits;
 pub mod reconcile;
 mod report;
+mod runner;
 mod see;
 pub mod source;
+mod tasks;
 pub mod telemetry;
 mod upkeep;
 

@@ -194,6 +194,10 @@ impl Names {
         Ok(())
     }
 
+    pub(crate) fn has_server_stopped(&self) -> bool {
+        self.server.as_ref().is_some_and(|(_, server)| server.has_stopped())
+    }
+
     /// What is answered from.
     pub fn told(&self) -> Option<&Told> {
         self.published.as_ref().map(|last| &last.told)

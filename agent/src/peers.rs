@@ -1,4 +1,4 @@
-//! Runs the gossip crate's tasks and feeds them the list of hosts from the current assignment.
+//! Feeds the gossip crate's tasks the list of hosts from the current assignment.
 
 use std::sync::Arc;
 
@@ -7,22 +7,9 @@ use remuda_agent_gossip::tunnel::targets::{self, Target};
 pub use remuda_agent_gossip::*;
 use remuda_agent_model::shown::Shown;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-
-use crate::problems::Problems;
-
-/// Starts gossip and probes; they follow the assignment.
-pub(crate) fn spawn(tasks: &mut JoinSet<()>, shown: watch::Receiver<Arc<Shown>>, peers: Peers, problems: Problems) {
-    let (send, rosters) = watch::channel(None);
-    let (send_targets, targets) = watch::channel(Vec::new());
-    tasks.spawn(follow(shown, peers.clone(), send, send_targets));
-    tasks.spawn(tunnel::run(targets, peers.clone()));
-    tasks.spawn(gossip::run(rosters.clone(), peers.clone(), problems.clone()));
-    tasks.spawn(probe::run(rosters, peers, problems));
-}
 
 /// Most assignments change containers; the roster is told only when hosts changed.
-async fn follow(
+pub(crate) async fn follow(
     mut shown: watch::Receiver<Arc<Shown>>,
     peers: Peers,
     rosters: watch::Sender<Option<Arc<Roster>>>,

@@ -26,7 +26,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// An orchestrator that does not answer for so long is asked again.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// Inside the data directory.
-const FILE: &str = "permits.json";
+pub(crate) const FILE: &str = "permits.json";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 const WAITS: &str =
     "waiting for the server's permission to run here, because it must not run twice (on_partition: stop_after)";

@@ -18,6 +18,8 @@ mod withdraw;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use remuda_agent_model::netpolicy::HostPolicy;
 use remuda_sys::watchdog::Watchdog;
 use tokio::sync::{mpsc, watch};
@@ -151,10 +153,25 @@ impl Reconciler {
 
     /// Runs until every sender of requests is gone, or until it has left the fleet.
     pub async fn run(mut self) -> Ended {
-        let (freshness, mut watcher) = (self.parts.freshness.clone(), JoinSet::new());
-        watcher.spawn(withdraw::follow(self.parts.clone(), self.assignments.clone(), self.node_id));
-        watcher.spawn(self.breaks.clone().follow(self.parts.clone()));
-        watcher.spawn(self.datagram_moves.clone().follow(self.parts.clone()));
+        let mut helpers = JoinSet::new();
+        for helper in self.helpers() {
+            helpers.spawn(helper);
+        }
+        self.run_loop().await
+    }
+
+    /// The tasks that must run beside the loop: DNS withdrawals, connection resets and moves of UDP flows.
+    pub(crate) fn helpers(&self) -> [BoxFuture<'static, ()>; 3] {
+        [
+            withdraw::follow(self.parts.clone(), self.assignments.clone(), self.node_id).boxed(),
+            self.breaks.clone().follow(self.parts.clone()).boxed(),
+            self.datagram_moves.clone().follow(self.parts.clone()).boxed(),
+        ]
+    }
+
+    /// As [`Reconciler::run`], without its helpers. The loop's channels stay open, so no task ends with it.
+    pub(crate) async fn run_loop(&mut self) -> Ended {
+        let freshness = self.parts.freshness.clone();
         // Without it, a deleted device is missed at the next look.
         let deletions = Watch::deletions().inspect_err(|error| tracing::warn!("watch devices: {error}")).ok();
         let (mut look, mut again_ms) = (Look::All, None);

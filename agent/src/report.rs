@@ -11,18 +11,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::facts::Host;
 use crate::health::checks::Results;
 use crate::link::{Identity, Patience};
 use crate::peers::Peers;
 use crate::problems::Problems;
-use crate::runtime::{Engine, EngineState, Runtimes};
-use crate::see::drops::Lately;
+use crate::runner::{Next, Outcome, Step, blocking};
 
 /// Reports under way; one more than that waits, so a slow orchestrator gets the newest instead of a backlog.
 const REPORTS_MAX: usize = 2;
-/// Facts change seldom and cost a walk through `/proc`.
-const FACTS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Reports for as long as the agent runs.
 pub(super) async fn run(identity: Arc<Identity>, seen: Seen) {
@@ -40,6 +36,9 @@ pub(super) async fn run_with_images(identity: Arc<Identity>, seen: Seen, images:
             Err(status) => tracing::debug!("report: {status}"), // the assignment stream names the problem
         }
         feed.abort();
+        if let Err(Ok(panic)) = feed.await.map_err(tokio::task::JoinError::try_into_panic) {
+            std::panic::resume_unwind(panic);
+        }
         patience.wait_or_back(&identity).await;
     }
 }
@@ -61,50 +60,27 @@ pub(crate) struct Seen {
     pub(crate) facts: watch::Receiver<Option<HostFacts>>,
 }
 
-/// Starts the tasks of wake on connect.
-pub(crate) fn watch_sleepers(
-    tasks: &mut tokio::task::JoinSet<()>,
-    lately: Lately,
-    runtimes: Arc<Runtimes>,
-    shown: watch::Receiver<Arc<Shown>>,
-) -> watch::Receiver<remuda_agent_wake::Findings> {
-    let (findings, receiver) = watch::channel(remuda_agent_wake::Findings::default());
-    let events = Box::new(move || lately.follow());
-    tasks.spawn(remuda_agent_wake::hold(shown.clone(), events, findings.clone()));
-    tasks.spawn(remuda_agent_wake::measure(shown, Arc::new(move |name: &str| runtimes.namespace(name)), findings));
-    receiver
+/// The step that gathers the host's facts beside the reports: a walk through `/proc` that hangs must not cost the lease.
+pub(crate) struct FactGatherer {
+    gather: Arc<dyn Fn() -> HostFacts + Send + Sync>,
+    publish: watch::Sender<Option<HostFacts>>,
 }
 
-/// Gathers the host's facts from now on.
-pub(crate) fn facts_of(host: Host) -> watch::Receiver<Option<HostFacts>> {
-    gathered(host.engine.as_ref().map(Engine::state), move || host.facts_now())
+impl FactGatherer {
+    pub(crate) fn new(
+        gather: impl Fn() -> HostFacts + Send + Sync + 'static,
+    ) -> (FactGatherer, watch::Receiver<Option<HostFacts>>) {
+        let (publish, facts) = watch::channel(None);
+        (FactGatherer { gather: Arc::new(gather), publish }, facts)
+    }
 }
 
-/// Facts, gathered beside the reports: a walk through `/proc` that hangs must not cost the lease.
-fn gathered(
-    mut engine: Option<watch::Receiver<EngineState>>,
-    facts: impl Fn() -> HostFacts + Clone + Send + 'static,
-) -> watch::Receiver<Option<HostFacts>> {
-    let (send, receive) = watch::channel(None);
-    tokio::spawn(async move {
-        while !send.is_closed() {
-            if let Ok(found) = tokio::task::spawn_blocking(facts.clone()).await {
-                send.send_if_modified(|held| held.replace(found.clone()) != Some(found));
-            }
-            tokio::select! {
-                () = tokio::time::sleep(FACTS_INTERVAL) => {}
-                () = changed(&mut engine) => {}
-            }
-        }
-    });
-    receive
-}
-
-/// When the engine came, went or was replaced; never without one.
-async fn changed(engine: &mut Option<watch::Receiver<EngineState>>) {
-    let Some(state) = engine else { return std::future::pending().await };
-    if state.changed().await.is_err() {
-        std::future::pending().await
+impl Step for FactGatherer {
+    async fn run(&mut self) -> Outcome {
+        let gather = self.gather.clone();
+        let found = blocking(move || (*gather)()).await;
+        self.publish.send_if_modified(|current| current.replace(found.clone()) != Some(found));
+        Ok(Next::Wait)
     }
 }
 
@@ -239,10 +215,11 @@ mod tests {
         const LIMIT: Duration = Duration::from_secs(60); // for what never comes
         let (release, wait) = std::sync::mpsc::channel();
         let wait = Arc::new(std::sync::Mutex::new(wait));
-        let facts = gathered(None, move || {
+        let (mut gatherer, facts) = FactGatherer::new(move || {
             let _ = wait.lock().expect("one walk at a time").recv();
             HostFacts { uplink_mtu: 9000, ..HostFacts::default() }
         });
+        tokio::spawn(async move { gatherer.run().await });
         let (_show, shown) = watch::channel(Arc::new(shown(&[])));
         let (_find, checks) = watch::channel(Results::new());
         let seen = Seen {

@@ -11,13 +11,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::Context;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use http::StatusCode;
 use remuda_abi::addr::METRICS_PORT;
 use remuda_agent_model::shown::Shown;
 use remuda_sys::metrics::Scrape;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio_stream::wrappers::TcpListenerStream;
 
 use self::endpoint::{Page, text};
@@ -27,16 +28,14 @@ use crate::handles::Agent;
 use crate::reconcile::Parts;
 use crate::see;
 
-/// Starts the task that measures resource usage.
+/// Returns the resource usage, and the task that measures it.
 pub(crate) fn measure(
-    tasks: &mut JoinSet<()>,
     shown: watch::Receiver<Arc<Shown>>,
     parts: &Parts,
-) -> remuda_agent_stats::Latest {
+) -> (remuda_agent_stats::Latest, BoxFuture<'static, ()>) {
     let ((publish, latest), runtimes) = (watch::channel(Arc::default()), parts.runtimes.clone());
     let oom_exits = Box::new(move |name: &str| runtimes.oom_exits(name));
-    tasks.spawn(remuda_agent_stats::run(shown, parts.uplinks.clone(), oom_exits, publish));
-    latest
+    (latest, remuda_agent_stats::run(shown, parts.uplinks.clone(), oom_exits, publish).boxed())
 }
 
 /// All metrics of this agent.
@@ -91,7 +90,10 @@ pub(crate) async fn serve_probes(
 async fn answer(path: String, agent: Agent) -> Page {
     match path.as_str() {
         "/metrics" => endpoint::metrics(scrape(&agent).await),
-        "/healthz" => text(StatusCode::OK, "ok\n"),
+        "/healthz" => match agent.health.fault() {
+            None => text(StatusCode::OK, "ok\n"),
+            Some(fault) => text(StatusCode::SERVICE_UNAVAILABLE, fault + "\n"),
+        },
         "/readyz" => {
             let (status, body) = ready(&agent);
             text(status, body)

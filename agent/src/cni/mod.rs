@@ -12,15 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use remuda_agent_model::attachment::Attached;
 use remuda_cni::error::Code;
 use remuda_cni::install::{Directories, STATIC_PROGRAM};
 use remuda_cni::message::{MESSAGE_MAX_BYTES, SOCKET};
-use remuda_cni::store::{self, Store};
+use remuda_cni::store::Store;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use self::attachments::Attachments;
@@ -28,10 +29,9 @@ use crate::admin;
 use crate::attached::{self, boot_id};
 use crate::handles::Agent;
 use crate::options::{AgentOptions, CniOptions};
+use crate::runner::{Next, Outcome, Step, blocking};
 use crate::source::Assignments;
 
-const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
-const INSTALL_RETRY: Duration = Duration::from_secs(5);
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 pub(crate) const INSTALL_PROBLEM: &str = "CNI plugin";
 
@@ -45,7 +45,11 @@ pub(crate) struct Cni {
 }
 
 /// If the plugin is on, adds the stored attachments to `assignments`, so that the first policy already covers them.
-pub(crate) fn open(options: &AgentOptions, assignments: &mut Assignments) -> anyhow::Result<Option<Cni>> {
+/// The caller must run the future, which keeps them current.
+pub(crate) fn open(
+    options: &AgentOptions,
+    assignments: &mut Assignments,
+) -> anyhow::Result<Option<(Cni, BoxFuture<'static, ()>)>> {
     if options.cni.is_none() {
         return Ok(None);
     }
@@ -54,27 +58,39 @@ pub(crate) fn open(options: &AgentOptions, assignments: &mut Assignments) -> any
     let all = store.attachments().iter().map(|one| attached::model(&one.container, one.ip, options.is_kubernetes()));
     let (published, current) = watch::channel(all.collect());
     let (combined, task) = overlay::follow(assignments.clone(), current);
-    tokio::spawn(task);
     let source = std::mem::replace(assignments, combined.clone());
-    Ok(Some(Cni { store, listener, published, source, combined }))
+    Ok(Some((Cni { store, listener, published, source, combined }, task.boxed())))
 }
 
-pub(crate) fn spawn(tasks: &mut JoinSet<()>, cni: Option<Cni>, agent: &Agent) {
-    let Some(Cni { store, listener, published, source, combined }) = cni else { return };
-    let attachments =
-        Arc::new(Attachments { agent: agent.clone(), store: Mutex::new(store), published, source, combined });
-    tasks.spawn(serve(listener, attachments.clone()));
-    tasks.spawn(install(agent.clone()));
-    tasks.spawn(async move {
-        attachments.allow_queries(&*attachments.store.lock().await).await;
-        // The reconcile loop may have published the DNS records already.
-        attachments.published.send_modify(|_| ());
-        loop {
-            sleep(REPAIR_INTERVAL).await;
+impl Cni {
+    /// Returns the server, and the step that repairs attachments.
+    pub(crate) fn into_tasks(self, agent: &Agent) -> (BoxFuture<'static, ()>, Repair) {
+        let Cni { store, listener, published, source, combined } = self;
+        let attachments =
+            Arc::new(Attachments { agent: agent.clone(), store: Mutex::new(store), published, source, combined });
+        (serve(listener, attachments.clone()).boxed(), Repair { attachments, is_started: false })
+    }
+}
+
+/// The step that repairs attachments. Its first run admits the stored ones to the DNS server instead.
+pub(crate) struct Repair {
+    attachments: Arc<Attachments>,
+    is_started: bool,
+}
+
+impl Step for Repair {
+    async fn run(&mut self) -> Outcome {
+        let attachments = &self.attachments;
+        if std::mem::replace(&mut self.is_started, true) {
             // It fails only while there is no assignment or dataplane, which the reconcile loop reports.
             let _ = attachments.repair().await;
+        } else {
+            attachments.allow_queries(&*attachments.store.lock().await).await;
+            // The reconcile loop may have published the DNS records already.
+            attachments.published.send_modify(|_| ());
         }
-    });
+        Ok(Next::Wait)
+    }
 }
 
 async fn serve(listener: UnixListener, attachments: Arc<Attachments>) {
@@ -101,18 +117,17 @@ async fn respond(stream: UnixStream, attachments: Arc<Attachments>) -> io::Resul
     write.write_all(format!("{}\n", serde_json::to_string(&response)?).as_bytes()).await
 }
 
-/// A kubelet reports its node as ready when the configuration appears, so that waits for the dataplane.
-async fn install(mut agent: Agent) {
-    if agent.shown.wait_for(|shown| shown.observed.kernel.host.is_some()).await.is_err() {
-        return;
-    }
-    loop {
-        let options = agent.options.clone();
-        match tokio::task::spawn_blocking(move || install_files(&options)).await {
-            Ok(Err(problem)) => agent.parts.problems.set(INSTALL_PROBLEM, problem),
-            Ok(Ok(())) | Err(_) => return agent.parts.problems.clear(INSTALL_PROBLEM),
+/// The step that installs the plugin.
+pub(crate) struct Installer(pub(crate) Agent);
+
+impl Step for Installer {
+    async fn run(&mut self) -> Outcome {
+        // A kubelet reports its node as ready when the configuration appears, so that waits for the dataplane.
+        if self.0.shown.borrow().observed.kernel.host.is_none() {
+            return Ok(Next::Wait);
         }
-        sleep(INSTALL_RETRY).await;
+        let options = self.0.options.clone();
+        blocking(move || install_files(&options)).await.map(|()| Next::Done)
     }
 }
 
@@ -136,10 +151,7 @@ fn directories(options: &CniOptions) -> Directories<'_> {
     Directories { bin: &options.bin_dir, conf: &options.conf_dir }
 }
 
-/// Removes the plugin and its state after the host has left.
-pub(crate) fn forget(options: &AgentOptions) -> io::Result<()> {
-    options.cni.as_ref().map(|cni| directories(cni).uninstall()).transpose()?;
-    let _ = std::fs::remove_file(options.data_dir.join(SOCKET));
-    let stored = options.data_dir.join(store::DIRECTORY);
-    if stored.exists() { std::fs::remove_dir_all(stored) } else { Ok(()) }
+/// Removes the plugin after the host has left.
+pub(crate) fn uninstall(options: &AgentOptions) -> io::Result<()> {
+    options.cni.as_ref().map_or(Ok(()), |cni| directories(cni).uninstall().map(drop))
 }

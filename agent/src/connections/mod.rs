@@ -9,23 +9,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use remuda_abi::addr::PROTO_TCP;
-use remuda_agent_balance::backends::{Pending, Watcher};
+use remuda_agent_balance::backends::Pending;
 use remuda_agent_model::shown::Shown;
 use remuda_api::policy::ConnectionCount;
 use remuda_sys::clock::now_ms;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use self::record::Record;
 pub(crate) use self::resolve::rule_names;
 use self::resolve::{Directories, Directory};
-use crate::kernel::{Kernel, PolicyMaps, outbound_sockets};
-use crate::problems::Problems;
+use crate::dataplane::Dataplane;
+use crate::kernel::{PolicyMaps, outbound_sockets};
+use crate::runner::blocking;
 use crate::runtime::Runtimes;
 use crate::told::Told;
 
 /// In the agent's data directory.
-const FILE: &str = "connections.json";
+pub(crate) const FILE: &str = "connections.json";
 const READ_EVERY: Duration = Duration::from_secs(1);
 /// The record is stored, and the addresses of DNS names expire, after this many readings.
 const READINGS_PER_UPKEEP: u64 = 30;
@@ -52,31 +52,18 @@ impl Connections {
     }
 }
 
-/// Starts the tasks that keep the record.
-pub(crate) fn spawn(
-    tasks: &mut JoinSet<()>,
-    (kernel, runtimes, problems): (Arc<tokio::sync::Mutex<Option<Kernel>>>, Arc<Runtimes>, Problems),
-    shown: watch::Receiver<Arc<Shown>>,
-    data_dir: PathBuf,
-) -> Connections {
-    let connections = Connections::default();
-    let pending = connections.backends.clone();
-    tasks.spawn(Watcher { kernel: kernel.clone(), shown: shown.clone(), pending, problems }.run());
-    tasks.spawn(Recorder { connections: connections.clone(), kernel, runtimes, shown, data_dir }.run());
-    connections
-}
-
-struct Recorder {
-    connections: Connections,
-    kernel: Arc<tokio::sync::Mutex<Option<Kernel>>>,
-    runtimes: Arc<Runtimes>,
-    shown: watch::Receiver<Arc<Shown>>,
-    data_dir: PathBuf,
+/// The task that keeps the record.
+pub(crate) struct Recorder {
+    pub(crate) connections: Connections,
+    pub(crate) dataplane: Dataplane,
+    pub(crate) runtimes: Arc<Runtimes>,
+    pub(crate) shown: watch::Receiver<Arc<Shown>>,
+    pub(crate) data_dir: PathBuf,
 }
 
 impl Recorder {
-    async fn run(mut self) {
-        let maps = match self.kernel.lock().await.as_mut().map(Kernel::policy_maps) {
+    pub(crate) async fn run(mut self) {
+        let maps = match self.dataplane.with(|kernel| kernel.policy_maps()).await {
             Some(Ok(maps)) => maps,
             Some(Err(error)) => return tracing::warn!(%error, "connections are not recorded"),
             None => return,
@@ -109,7 +96,7 @@ impl Recorder {
             if (reading + 1).is_multiple_of(READINGS_PER_UPKEEP) {
                 let counts = std::mem::take(&mut is_unsaved).then(|| self.connections.since(&mut None));
                 let (maps, path) = (maps.clone(), path.clone());
-                let _ = tokio::task::spawn_blocking(move || upkeep(&maps, &path, counts)).await;
+                blocking(move || upkeep(&maps, &path, counts)).await;
             }
             tokio::time::sleep(READ_EVERY).await;
         }
@@ -169,12 +156,4 @@ fn load(path: &Path) -> Vec<ConnectionCount> {
         .iter_mut()
         .for_each(|count| count.idle_ms = count.idle_ms.saturating_add(now_ms().saturating_sub(written_ms)));
     counts
-}
-
-/// Deletes the stored record when the host leaves the fleet.
-pub(crate) fn forget(data_dir: &Path) -> std::io::Result<()> {
-    match std::fs::remove_file(data_dir.join(FILE)) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }

@@ -1,7 +1,7 @@
 //! The host's private WireGuard keys. They are created here and stored only in its data directory.
 
 use std::fs::{self, DirBuilder};
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 use crate::kernel::KernelError;
 use crate::kernel::wireguard::Key;
 
-const DIRECTORY: &str = "wireguard";
+pub(crate) const DIRECTORY: &str = "wireguard";
 
 /// It has no `Debug`, because of the private key.
 #[derive(Clone, Copy)]
@@ -58,20 +58,12 @@ fn clamp(mut key: Key) -> Key {
 pub(super) fn keep_only(data_dir: &Path, node_id: u32, epochs: &[u32]) -> Result<(), KernelError> {
     let is_kept = |entry: &fs::DirEntry| epochs.iter().any(|epoch| entry.file_name() == *file_name(node_id, *epoch));
     let deleted = if epochs.is_empty() {
-        forget(data_dir)
+        crate::runner::remove(&data_dir.join(DIRECTORY))
     } else {
         let entries = fs::read_dir(data_dir.join(DIRECTORY)).into_iter().flatten().flatten();
         entries.filter(|entry| !is_kept(entry)).try_for_each(|entry| fs::remove_file(entry.path()))
     };
     deleted.map_err(|error| KernelError::Unusable(format!("cannot delete old WireGuard keys: {error}")))
-}
-
-/// Deletes all keys.
-pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(data_dir.join(DIRECTORY)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
 }
 
 #[cfg(test)]

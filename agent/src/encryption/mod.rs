@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 use self::device::Slot;
-pub(crate) use self::keys::forget;
+pub(crate) use self::keys::DIRECTORY;
 use self::peers::Sessions;
 use crate::action::Protection;
 use crate::dataplane::Dataplane;

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 /// In the data directory. It holds the local address and the number of the network.
-const FILE: &str = "private-network";
+pub(crate) const FILE: &str = "private-network";
 
 /// The network that was found from `local_ip`; 0 if there is none.
 pub(crate) fn load(data_dir: &Path, local_ip: Ipv4Addr) -> u32 {
@@ -15,11 +15,4 @@ pub(crate) fn load(data_dir: &Path, local_ip: Ipv4Addr) -> u32 {
 
 pub(crate) fn store(data_dir: &Path, local_ip: Ipv4Addr, network: u32) -> io::Result<()> {
     remuda_sys::durable::write(&data_dir.join(FILE), format!("{local_ip} {network}\n").as_bytes(), 0o600)
-}
-
-pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
-    match std::fs::remove_file(data_dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
 }

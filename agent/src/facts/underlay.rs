@@ -1,6 +1,5 @@
 //! Stores the chosen underlay addresses, which the next choice prefers.
 
-use std::io;
 use std::path::Path;
 
 use remuda_agent_doctor::facts::{Uplinks, previous};
@@ -10,12 +9,5 @@ pub(crate) fn store(data_dir: &Path, uplinks: &Uplinks) {
     let Some(text) = previous::update(data_dir, uplinks) else { return };
     if let Err(error) = remuda_sys::durable::write(&data_dir.join(previous::FILE), text.as_bytes(), 0o600) {
         tracing::warn!(%error, "cannot store the underlay addresses; a restart may choose others");
-    }
-}
-
-pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
-    match std::fs::remove_file(data_dir.join(previous::FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
     }
 }

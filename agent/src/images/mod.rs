@@ -14,32 +14,26 @@ use tokio::task::JoinSet;
 
 use self::download::Server;
 use crate::link::Identity;
+use crate::runner::{Next, Outcome, Step};
 use crate::runtime::docker::{ImageRequest, Images, Needed};
 
 /// Finding prefetch requests reads every service, so a burst of changes is handled at once.
 const SCAN_PAUSE: Duration = Duration::from_millis(100);
-const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A service id and one of its requests.
 type Key = (u32, u64);
 
-/// Starts the tasks if the host has an engine. Returns the results of prefetching, for the report.
-pub(crate) fn spawn(
-    tasks: &mut JoinSet<()>,
-    identity: Arc<Identity>,
-    images: Option<Images>,
-    shown: &watch::Receiver<Arc<Shown>>,
-) -> watch::Receiver<Vec<ImageStatus>> {
-    let (statuses, receiver) = watch::channel(Vec::new());
-    if let Some(images) = images {
-        images.download_from(Arc::new(Server(identity)));
-        tasks.spawn(prefetch(images.clone(), shown.clone(), statuses));
-        tasks.spawn(collect(images, shown.clone()));
-    }
-    receiver
+/// Lets `images` download the images that were pushed to the server.
+pub(crate) fn download_from_server(images: &Images, identity: Arc<Identity>) {
+    images.download_from(Arc::new(Server(identity)));
 }
 
-async fn prefetch(images: Images, mut shown: watch::Receiver<Arc<Shown>>, statuses: watch::Sender<Vec<ImageStatus>>) {
+/// Pulls the images of updates, and publishes the results for the report.
+pub(crate) async fn prefetch(
+    images: Images,
+    mut shown: watch::Receiver<Arc<Shown>>,
+    statuses: watch::Sender<Vec<ImageStatus>>,
+) {
     // The error of each finished request, which is empty after a success.
     let mut results: BTreeMap<Key, Option<String>> = BTreeMap::new();
     let (mut pulls, mut scanned) = (JoinSet::new(), None);
@@ -87,15 +81,22 @@ fn requests(told: &Told) -> BTreeMap<Key, &Prefetch> {
     own.map(|(service_id, prefetch)| ((service_id, prefetch.request), prefetch)).collect()
 }
 
-async fn collect(images: Images, shown: watch::Receiver<Arc<Shown>>) {
-    loop {
-        tokio::time::sleep(COLLECT_INTERVAL).await;
-        let latest = shown.borrow().clone();
+/// The step that removes unused images.
+pub(crate) struct Collector {
+    pub(crate) images: Images,
+    pub(crate) shown: watch::Receiver<Arc<Shown>>,
+}
+
+impl Step for Collector {
+    async fn run(&mut self) -> Outcome {
+        let latest = self.shown.borrow().clone();
         if let Some(names) = latest.told.as_ref().and_then(needed)
-            && let Err(error) = images.collect(&names.iter().map(String::as_str).collect::<Needed>()).await
+            && let Err(error) = self.images.collect(&names.iter().map(String::as_str).collect::<Needed>()).await
         {
+            // The runtime reports an engine that is down.
             tracing::debug!("cannot remove unused images: {error}");
         }
+        Ok(Next::Wait)
     }
 }
 

@@ -3,24 +3,26 @@
 //! That server starts the replacement as soon as the last host with a proxy connects with a new version. An agent cannot
 //! update its maps during the load, so its host would forward connections to proxies that have stopped.
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::source::Assignments;
 
 const E108C77F_MAP_ABI: u32 = 11;
 
-/// Spawns the assignment stream. On a host with a proxy and that release's dataplane, the stream first waits for the
+/// Wraps the assignment stream. On a host with a proxy and that release's dataplane, the stream first waits for the
 /// returned sender to signal that the programs are loaded.
 ///
 /// Other agents connect at once, so that they rarely act on an outdated assignment after a reboot.
-pub(crate) fn spawn_stream(
+pub(crate) fn delay_stream(
     stream: impl Future<Output = ()> + Send + 'static,
     stored: &Assignments,
     running_abi: Option<u32>,
-) -> oneshot::Sender<()> {
+) -> (oneshot::Sender<()>, BoxFuture<'static, ()>) {
     let has_proxy = stored.borrow().as_ref().is_some_and(|held| super::containers(&held.told).next().is_some());
     let (sender, loaded) = oneshot::channel();
-    tokio::spawn(async move {
+    let delayed = async move {
         if has_proxy && running_abi == Some(E108C77F_MAP_ABI) {
             tracing::info!("upgrading the dataplane before connecting to the server");
             if loaded.await.is_err() {
@@ -28,8 +30,8 @@ pub(crate) fn spawn_stream(
             }
         }
         stream.await;
-    });
-    sender
+    };
+    (sender, delayed.boxed())
 }
 
 #[cfg(test)]
@@ -57,7 +59,8 @@ mod tests {
             (container.stack, container.service) = (stack.into(), SERVICE.into());
             let stored = watch::channel(Some(Arc::new(Held::whole(assignment, &[], false).unwrap()))).1;
             let (connect, connected) = watch::channel(false);
-            let loaded = spawn_stream(async move { connect.send(true).unwrap() }, &stored, abi);
+            let (loaded, stream) = delay_stream(async move { connect.send(true).unwrap() }, &stored, abi);
+            tokio::spawn(stream);
             yield_now().await;
             assert_eq!(*connected.borrow(), !waits, "{stack} {abi:?}");
             let _ = loaded.send(());

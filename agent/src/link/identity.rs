@@ -153,8 +153,12 @@ impl Identity {
 
     /// This host left: nothing of its identity stays.
     pub fn forget(&self) -> io::Result<()> {
-        remove(&self.data_dir, &[NODE_FILE, CERTIFICATE_FILE, KEY_FILE, CA_FILE])?;
-        remove(&self.data_dir, &OPTIONAL_FILES)
+        remove(&self.data_dir, &Identity::files())
+    }
+
+    /// The files of an identity in the data directory.
+    pub(crate) fn files() -> Vec<&'static str> {
+        [[NODE_FILE, CERTIFICATE_FILE, KEY_FILE, CA_FILE], OPTIONAL_FILES].concat()
     }
 
     /// What tells this fleet from others: the beginning of the digest of the CA that this host joined with, in hexadecimal.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use remuda_abi::counter::DropReason;
 use remuda_abi::endpoint::Endpoint;
 use remuda_abi::event::{Event, EventKind};
-use remuda_abi::host::{HOST_TELLS_FLOWS, Host};
+use remuda_abi::host::Host;
 use remuda_abi::names::map;
 use remuda_api::moment::rfc3339;
 use remuda_api::see::{Drop, DroppedPacket};
@@ -18,7 +18,6 @@ use tokio::sync::{broadcast, watch};
 
 use super::names::{Names, ip_of};
 use super::packet;
-use crate::kernel::Kernel;
 use crate::kernel::live::{LiveMaps, event_of};
 use crate::kernel::netlink::Netlink;
 
@@ -47,6 +46,11 @@ impl Lately {
     pub(crate) fn want_flows(&self) -> Wanted {
         self.wanted.send_modify(|count| *count += 1);
         Wanted(self.wanted.clone())
+    }
+
+    /// The number of clients that want new flows reported.
+    pub(crate) fn flow_listeners(&self) -> watch::Receiver<usize> {
+        self.wanted.subscribe()
     }
 
     /// What is told from now on.
@@ -79,22 +83,6 @@ pub(crate) struct Wanted(watch::Sender<usize>);
 impl std::ops::Drop for Wanted {
     fn drop(&mut self) {
         self.0.send_modify(|count| *count -= 1);
-    }
-}
-
-/// Tells the programs whether anybody listens to flows, until the agent ends.
-pub async fn tell_whether_anybody_listens(lately: Lately, kernel: Arc<tokio::sync::Mutex<Option<Kernel>>>) {
-    let mut wanted = lately.wanted.subscribe();
-    loop {
-        let is_wanted = *wanted.borrow_and_update() > 0;
-        if let Some(kernel) = kernel.lock().await.as_mut()
-            && let Err(error) = kernel.set_flag(HOST_TELLS_FLOWS, is_wanted)
-        {
-            tracing::debug!("new flows will not be reported: {error}");
-        }
-        if wanted.changed().await.is_err() {
-            return;
-        }
     }
 }
 

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use remuda_api::assignment::Assignment;
 use tokio::io::unix::AsyncFd;
@@ -27,6 +29,18 @@ const ABOUT: &str = "assignment file";
 /// Follows `path` until the receiver is dropped. An error means it cannot be watched; a bad file is a problem that
 /// is named, and the last good one stays.
 pub fn follow(path: &Path, uplinks: &[String], problems: Problems, freshness: Freshness) -> io::Result<Assignments> {
+    let (assignments, task) = prepare(path, uplinks, problems, freshness)?;
+    tokio::spawn(task);
+    Ok(assignments)
+}
+
+/// As [`follow`], but the caller must run the future that follows the file.
+pub(crate) fn prepare(
+    path: &Path,
+    uplinks: &[String],
+    problems: Problems,
+    freshness: Freshness,
+) -> io::Result<(Assignments, BoxFuture<'static, ()>)> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = path.file_name().ok_or_else(|| io::Error::other(format!("{} is not a file path", path.display())))?;
     let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
@@ -39,12 +53,12 @@ pub fn follow(path: &Path, uplinks: &[String], problems: Problems, freshness: Fr
     let name = name.to_owned();
     // SAFETY: the descriptor is owned by `watched`, always the same, and closed only when `watched` is dropped.
     let events = unsafe { AsyncFd::register(watched) }.map_err(|error| io::Error::other(error.to_string()))?;
-    tokio::spawn(async move {
+    let task = async move {
         while changed(&events, &name, &file.send).await {
             file.read();
         }
-    });
-    Ok(receive)
+    };
+    Ok((receive, task.boxed()))
 }
 
 /// The file's assignment, or what is wrong with it: file, line and field.

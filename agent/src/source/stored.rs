@@ -19,6 +19,7 @@ use remuda_sys::durable;
 /// Inside the data directory: the whole, and the deltas since.
 const FILE: &str = "assignment";
 const DELTAS_FILE: &str = "assignment.deltas";
+pub(crate) const FILES: [&str; 2] = [DELTAS_FILE, FILE];
 /// Before each record: its length and digest.
 const HEAD_LEN: usize = 12;
 /// Starts the file in an encrypted environment. No protobuf message starts so, and an agent that cannot encrypt
@@ -116,7 +117,7 @@ impl Store {
 
 /// Removes what is stored.
 pub fn forget(data_dir: &Path) -> io::Result<()> {
-    for file in [DELTAS_FILE, FILE] {
+    for file in FILES {
         match std::fs::remove_file(data_dir.join(file)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

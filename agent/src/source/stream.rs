@@ -23,6 +23,7 @@ use crate::facts::Host;
 use crate::freshness::Freshness;
 use crate::link::{Identity, Patience, words};
 use crate::problems::Problems;
+use crate::runner::blocking;
 
 const ABOUT: &str = "orchestrator";
 
@@ -280,10 +281,8 @@ impl Stream {
     /// A task may rely on a stopped container, which an agent that restarts from an older assignment would start.
     async fn publish(&mut self, tasks: Vec<VolumeTask>) {
         let mut is_stored = !self.tasks.need_flush(&tasks);
-        if let Some(mut store) = self.store.take_if(|_| !is_stored)
-            && let Ok(flushed) = tokio::task::spawn_blocking(move || (store.make_durable(), Some(store))).await
-        {
-            (is_stored, self.store) = flushed;
+        if let Some(mut store) = self.store.take_if(|_| !is_stored) {
+            (is_stored, self.store) = blocking(move || (store.make_durable(), Some(store))).await;
         }
         self.tasks.publish(tasks, self.held().map(|held| held.desired.host.overlay_ip), is_stored);
     }
@@ -300,11 +299,11 @@ impl Stream {
     async fn save_whole(&mut self) {
         let Some((held, mut store)) = self.held().zip(self.store.take()) else { return };
         let copies = self.copies.list();
-        let saved = tokio::task::spawn_blocking(move || {
+        let saved = blocking(move || {
             let saved = store.save(&Assignment { copies, ..held.told.assignment() });
             (store, saved)
         });
-        let Ok((store, saved)) = saved.await else { return };
+        let (store, saved) = saved.await;
         self.store = Some(store);
         match saved {
             Ok(()) => self.problems.clear("assignment store"),

@@ -11,16 +11,18 @@ use remuda_agent_balance::floating::{Action, Election, Holder, TICK, TUNNEL_TIME
 use remuda_agent_model::devices::HOST_DEVICE;
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::floating::Announcement;
-use tokio::sync::{Mutex, watch};
+use remuda_throttle::Backoff;
+use tokio::sync::watch;
 
+use crate::dataplane::Dataplane;
 use crate::facts::Network;
-use crate::kernel::Kernel;
 use crate::kernel::floating::{Link, NeighbourSocket, links};
 use crate::kernel::netlink::Netlink;
 use crate::peers::Peers;
-use crate::problems::Problems;
+use crate::runner::{Next, Outcome, Step, blocking};
 
-const ABOUT: &str = "floating addresses";
+/// An election keeps its pace while one of its addresses fails.
+pub(crate) const RETRY: Backoff = Backoff::from_millis(TICK.as_millis() as u64, TICK.as_millis() as u64);
 /// How often the interfaces are read. That is slow on a host with many containers.
 const LINKS_INTERVAL: Duration = Duration::from_secs(1);
 /// A socket is closed after this long without a probe or an announcement.
@@ -35,36 +37,40 @@ struct Wanted {
 }
 
 /// Takes part in the elections for which this host is a candidate.
-pub(crate) async fn elect(
+pub(crate) struct Elector {
     node_id: u16,
-    mut shown: watch::Receiver<Arc<Shown>>,
+    shown: watch::Receiver<Arc<Shown>>,
     network: watch::Receiver<Network>,
-    peers: Peers,
-    problems: Problems,
-) {
-    let mut host = Candidate::new(node_id, peers);
-    // The first round removes what an earlier agent held.
-    let mut is_clean = false;
-    loop {
-        let current = shown.borrow_and_update().clone();
-        let (wanted, is_ready) = (wanted(&current, node_id), current.is_applied);
+    /// None while a round runs on another thread.
+    host: Option<Candidate>,
+    /// False at first, so that the first round removes what an earlier agent held.
+    is_clean: bool,
+}
+
+impl Elector {
+    pub(crate) fn new(
+        node_id: u16,
+        shown: watch::Receiver<Arc<Shown>>,
+        network: watch::Receiver<Network>,
+        peers: Peers,
+    ) -> Elector {
+        Elector { node_id, shown, network, host: Some(Candidate::new(node_id, peers)), is_clean: false }
+    }
+}
+
+impl Step for Elector {
+    async fn run(&mut self) -> Outcome {
+        let current = self.shown.borrow().clone();
+        let (wanted, is_ready) = (wanted(&current, self.node_id), current.is_applied);
         drop(current);
-        let Some(wanted) = wanted.filter(|wanted| !(wanted.candidates.is_empty() && is_clean)) else {
-            if shown.changed().await.is_err() {
-                return;
-            }
-            continue;
-        };
-        let (next, network, is_empty) =
-            (tokio::time::Instant::now() + TICK, network.borrow().clone(), wanted.candidates.is_empty());
-        let round = tokio::task::spawn_blocking(move || (host.round(&wanted, &network, is_ready), host));
-        let Ok((result, returned)) = round.await else { return };
-        (host, is_clean) = (returned, is_empty && result.is_ok());
-        match result {
-            Ok(()) => problems.clear(ABOUT),
-            Err(error) => problems.set(ABOUT, error.to_string()),
-        }
-        tokio::time::sleep_until(next).await;
+        let wanted = wanted.filter(|wanted| !(wanted.candidates.is_empty() && self.is_clean));
+        let Some(wanted) = wanted else { return Ok(Next::Wait) };
+        let mut host = self.host.take().expect("each round returns it");
+        let (began, network, is_empty) = (Instant::now(), self.network.borrow().clone(), wanted.candidates.is_empty());
+        let (result, host) = blocking(move || (host.round(&wanted, &network, is_ready), host)).await;
+        (self.host, self.is_clean) = (Some(host), is_empty && result.is_ok());
+        result.map_err(|error| error.to_string())?;
+        Ok(Next::After(TICK.saturating_sub(began.elapsed())))
     }
 }
 
@@ -82,21 +88,29 @@ fn wanted(shown: &Shown, node_id: u16) -> Option<Wanted> {
 }
 
 /// Sends this host's replies through the current holder of each address.
-pub(crate) async fn follow_holders(peers: Peers, kernel: Arc<Mutex<Option<Kernel>>>, problems: Problems) {
-    let (mut holders, mut followed) = (peers.floating().holders.subscribe(), BTreeMap::new());
-    holders.mark_changed();
-    while holders.changed().await.is_ok() {
-        let current = holders.borrow_and_update().clone();
-        let mut moved = current.clone();
-        moved.retain(|ip, holder| followed.get(ip) != Some(holder));
-        let follow = move |kernel: &mut Kernel| kernel.follow_holders(&moved);
-        if current == followed || super::network::with_kernel(&kernel, &problems, "floating connections", follow).await
-        {
-            followed = current;
-        } else {
-            tokio::time::sleep(LINKS_INTERVAL).await;
-            holders.mark_changed();
+pub(crate) struct HolderFollower {
+    dataplane: Dataplane,
+    holders: watch::Receiver<BTreeMap<IpAddr, u16>>,
+    followed: BTreeMap<IpAddr, u16>,
+}
+
+impl HolderFollower {
+    pub(crate) fn new(dataplane: Dataplane, holders: watch::Receiver<BTreeMap<IpAddr, u16>>) -> HolderFollower {
+        HolderFollower { dataplane, holders, followed: BTreeMap::new() }
+    }
+}
+
+impl Step for HolderFollower {
+    async fn run(&mut self) -> Outcome {
+        let current = self.holders.borrow().clone();
+        if current != self.followed {
+            let mut moved = current.clone();
+            moved.retain(|ip, holder| self.followed.get(ip) != Some(holder));
+            let followed = self.dataplane.with_blocking(move |kernel| kernel.follow_holders(&moved)).await;
+            followed.transpose().map_err(|error| error.to_string())?;
+            self.followed = current;
         }
+        Ok(Next::Wait)
     }
 }
 

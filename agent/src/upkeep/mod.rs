@@ -1,10 +1,9 @@
-//! Background tasks that maintain the dataplane between rounds of the reconcile loop.
+//! Steps that maintain the dataplane between rounds of the reconcile loop.
 
+pub mod dns;
 pub mod floating;
-pub mod flows;
 pub mod heap;
+pub mod kernel;
 pub mod native;
 pub mod network;
-pub mod pins;
 pub mod private_network;
-pub mod ways;

@@ -9,16 +9,18 @@ use remuda_agent_gossip::tunnel::native::{Prober, TICK};
 use remuda_agent_model::desired::first_address;
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::Assignment;
-use tokio::sync::{Mutex, watch};
-use tokio::time::{sleep, timeout};
+use remuda_throttle::Backoff;
+use tokio::sync::watch;
 
 use crate::action::{in_prefix, is_placeholder};
+use crate::dataplane::Dataplane;
 use crate::desired::Desired;
 use crate::kernel::{Kernel, KernelError, NativeTarget};
 use crate::peers::Peers;
-use crate::problems::Problems;
+use crate::runner::{Next, Outcome, Step};
 
-const PROBLEM: &str = "native routing";
+/// Probes keep their pace while the dataplane fails.
+pub(crate) const RETRY: Backoff = Backoff::from_millis(TICK.as_millis() as u64, TICK.as_millis() as u64);
 const NEEDS_IPV4: &str = "the hosts reach each other over IPv6, and native routing needs IPv4";
 /// How often peers, routes and neighbours are read and the dataplane's lease is renewed.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -28,12 +30,24 @@ const REFRESH_MAX: Duration = Duration::from_secs(4);
 /// After the switch to the tunnel, native packets are accepted until every peer has had time to switch too.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// The task's handles.
+/// The step that probes the paths. While native routing is off, it only checks the setting.
 pub(crate) struct Router {
-    pub(crate) kernel: Arc<Mutex<Option<Kernel>>>,
-    pub(crate) shown: watch::Receiver<Arc<Shown>>,
-    pub(crate) peers: Peers,
-    pub(crate) problems: Problems,
+    dataplane: Dataplane,
+    shown: watch::Receiver<Arc<Shown>>,
+    peers: Peers,
+    phase: Phase,
+    /// The error of the last operation on the dataplane. Most runs have none of their own.
+    error: Option<String>,
+}
+
+enum Phase {
+    /// The dataplane may still route natively.
+    Unknown,
+    /// With the time of the next refresh.
+    Probing(Box<Prober>, Instant),
+    /// Native packets are accepted until this time.
+    Draining(Instant),
+    Off,
 }
 
 /// A peer that uses native routing, with the addresses of its host endpoint.
@@ -44,45 +58,55 @@ struct Candidate {
     ip6: Option<IpAddr>,
 }
 
+impl Step for Router {
+    async fn run(&mut self) -> Outcome {
+        let shown = self.shown.borrow().clone();
+        if shown.observed.kernel.host.is_none() && matches!(self.phase, Phase::Unknown) {
+            return Ok(Next::Wait);
+        }
+        let phase = std::mem::replace(&mut self.phase, Phase::Unknown);
+        self.phase = if is_wanted(&shown) { self.probe(&shown, phase).await } else { self.turn_off(phase).await };
+        let next = if matches!(self.phase, Phase::Off) { Next::Wait } else { Next::After(TICK) };
+        self.error.clone().map_or(Ok(next), Err)
+    }
+}
+
 impl Router {
-    /// Runs until the agent ends. While native routing is off, it only waits for the setting.
-    pub(crate) async fn run(mut self) {
-        while self.shown.wait_for(|shown| shown.observed.kernel.host.is_some()).await.is_ok() {
-            self.probe().await;
-            self.peers.set_native(None);
-            let is_draining = self.with_kernel(Kernel::drain_native_routing).await;
-            let is_back = async { self.shown.wait_for(|shown| is_wanted(shown)).await.is_ok() };
-            if is_draining != Some(false) {
-                if timeout(LINGER, is_back).await.is_err() {
-                    self.with_kernel(Kernel::stop_native_routing).await;
-                }
-            } else if !is_back.await {
-                return;
+    pub(crate) fn new(dataplane: Dataplane, shown: watch::Receiver<Arc<Shown>>, peers: Peers) -> Router {
+        Router { dataplane, shown, peers, phase: Phase::Unknown, error: None }
+    }
+
+    async fn probe(&mut self, shown: &Shown, phase: Phase) -> Phase {
+        let (mut prober, mut due) = match phase {
+            Phase::Probing(prober, due) => (prober, due),
+            _ => (Box::<Prober>::default(), Instant::now()),
+        };
+        let has_changed = shown.desired.as_ref().is_some_and(|desired| prober.tick(desired.host.endpoint_mtu));
+        if has_changed || Instant::now() >= due {
+            let statuses = self.refresh(shown, &mut prober).await;
+            due = Instant::now() + REFRESH_MAX.min(REFRESH + REFRESH_PER_PEER * statuses.len() as u32);
+            self.peers.set_native(Some(statuses));
+        }
+        Phase::Probing(prober, due)
+    }
+
+    async fn turn_off(&mut self, phase: Phase) -> Phase {
+        match phase {
+            Phase::Off => Phase::Off,
+            Phase::Draining(until) if Instant::now() < until => Phase::Draining(until),
+            Phase::Draining(_) => {
+                self.with_kernel(Kernel::stop_native_routing).await;
+                Phase::Unknown
             }
-            sleep(TICK).await;
+            Phase::Unknown | Phase::Probing(..) => {
+                self.peers.set_native(None);
+                let is_draining = self.with_kernel(Kernel::drain_native_routing).await;
+                if is_draining == Some(false) { Phase::Off } else { Phase::Draining(Instant::now() + LINGER) }
+            }
         }
     }
 
-    /// Returns when native routing is off.
-    async fn probe(&mut self) {
-        let (mut prober, mut due) = (Prober::default(), Instant::now());
-        loop {
-            let shown = self.shown.borrow().clone();
-            if !is_wanted(&shown) {
-                return;
-            }
-            let has_changed = shown.desired.as_ref().is_some_and(|desired| prober.tick(desired.host.endpoint_mtu));
-            if has_changed || Instant::now() >= due {
-                let statuses = self.refresh(&shown, &mut prober).await;
-                due = Instant::now() + REFRESH_MAX.min(REFRESH + REFRESH_PER_PEER * statuses.len() as u32);
-                self.peers.set_native(Some(statuses));
-            }
-            drop(shown);
-            sleep(TICK).await;
-        }
-    }
-
-    async fn refresh(&self, shown: &Shown, prober: &mut Prober) -> Statuses {
+    async fn refresh(&mut self, shown: &Shown, prober: &mut Prober) -> Statuses {
         let Some((told, desired)) = shown.told.as_ref().zip(shown.desired.as_ref()) else { return Statuses::new() };
         let (candidates, mut statuses) = candidates(told.rest(), desired);
         if is_placeholder(desired.host.underlay_ip) {
@@ -108,12 +132,12 @@ impl Router {
         statuses
     }
 
-    async fn with_kernel<T>(&self, work: impl FnOnce(&mut Kernel) -> Result<T, KernelError>) -> Option<T> {
-        let result = work(self.kernel.lock().await.as_mut()?);
-        match &result {
-            Ok(_) | Err(KernelError::HostNotSet) => self.problems.clear(PROBLEM),
-            Err(error) => self.problems.set(PROBLEM, error.to_string()),
-        }
+    async fn with_kernel<T>(&mut self, work: impl FnOnce(&mut Kernel) -> Result<T, KernelError>) -> Option<T> {
+        let result = self.dataplane.with(work).await?;
+        self.error = match &result {
+            Ok(_) | Err(KernelError::HostNotSet) => None,
+            Err(error) => Some(error.to_string()),
+        };
         result.ok()
     }
 }

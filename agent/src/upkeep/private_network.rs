@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use remuda_agent_doctor::facts::Network;
 use remuda_agent_gossip::private::{self, Candidate};
@@ -14,34 +14,53 @@ use remuda_throttle::Backoff;
 use tokio::sync::watch;
 
 use crate::facts::membership;
+use crate::runner::{Next, Outcome, Step};
 
-/// The interval at which the assignment is checked for new candidates.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Hosts in unrelated networks never answer, but a route or a firewall rule may be added later.
 const RETRY: Backoff = Backoff::from_millis(500, 30_000);
 
 /// Stores each network that is found, and notifies the receivers of `network`, so that the server is informed.
-pub(crate) async fn keep(data_dir: PathBuf, shown: watch::Receiver<Arc<Shown>>, network: watch::Sender<Network>) {
-    let (mut tried, mut backoff, mut due) = (Vec::new(), RETRY, Instant::now());
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let assignment = shown.borrow().told.as_ref().map(|told| told.rest().clone());
-        let Some((key, local_ip, candidates)) = assignment.as_deref().and_then(plan) else { continue };
-        if candidates != tried {
-            (tried, backoff) = (candidates, RETRY);
-        } else if Instant::now() < due {
-            continue;
+pub(crate) struct Search {
+    data_dir: PathBuf,
+    shown: watch::Receiver<Arc<Shown>>,
+    network: watch::Sender<Network>,
+    tried: Vec<Candidate>,
+    backoff: Backoff,
+    /// When the same candidates are challenged again.
+    due: Instant,
+}
+
+impl Search {
+    pub(crate) fn new(
+        data_dir: PathBuf,
+        shown: watch::Receiver<Arc<Shown>>,
+        network: watch::Sender<Network>,
+    ) -> Search {
+        Search { data_dir, shown, network, tried: Vec::new(), backoff: RETRY, due: Instant::now() }
+    }
+}
+
+impl Step for Search {
+    async fn run(&mut self) -> Outcome {
+        let assignment = self.shown.borrow().told.as_ref().map(|told| told.rest().clone());
+        let Some((key, local_ip, candidates)) = assignment.as_deref().and_then(plan) else { return Ok(Next::Wait) };
+        if candidates != self.tried {
+            (self.tried, self.backoff) = (candidates, RETRY);
+        } else if Instant::now() < self.due {
+            return Ok(Next::Wait);
         }
-        due = Instant::now() + backoff.next_delay();
-        let found = private::search(&key, local_ip, &tried).await;
-        match found.and_then(|found| found.map(|id| membership::store(&data_dir, local_ip, id)).transpose()) {
+        self.due = Instant::now() + self.backoff.next_delay();
+        let found = private::search(&key, local_ip, &self.tried).await;
+        match found.and_then(|found| found.map(|id| membership::store(&self.data_dir, local_ip, id)).transpose()) {
             Ok(Some(())) => {
                 tracing::info!("found other hosts in the private network of {local_ip}; using private addresses");
-                network.send_modify(|_| {});
+                self.network.send_modify(|_| {});
             }
             Ok(None) => {}
+            // This is not a problem of the host, because its public address still works.
             Err(error) => tracing::warn!(%error, "cannot search for hosts in the private network of {local_ip}"),
         }
+        Ok(Next::Wait)
     }
 }
 
