@@ -8,4 +8,5 @@ pub mod machine;
 pub mod metrics;
 pub mod problems;
 pub mod programs;
+pub mod supervise;
 pub mod watchdog;
