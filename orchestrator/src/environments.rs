@@ -17,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use remuda_api::event::EventKind;
 use remuda_decide::state::{FleetRecord, State};
+use remuda_sys::supervise;
 
 use crate::audit::Audit;
 use crate::backup::status::Status;
@@ -243,7 +244,8 @@ async fn begin(
     first: FleetRecord,
     prefix6: Option<Ipv6Prefix>,
 ) -> anyhow::Result<()> {
-    tokio::spawn(collect_periodically(Arc::downgrade(fleet.images.get_or_init(|| images)), fleet.watch()));
+    let images = Arc::downgrade(fleet.images.get_or_init(|| images));
+    tokio::spawn(supervise::task("image collection", collect_periodically(images, fleet.watch())));
     fleet.catalogs.get_or_init(|| remuda_catalog::library::Library::open(folder));
     report_unreadable(fleet, folder).await?;
     let prefix6 = prefix6::settle(prefix6, fleet.state().fleet.prefix6).map_err(|why| anyhow!(why))?;

@@ -25,6 +25,7 @@ use remuda_decide::state::{Roster, State};
 use remuda_decide::{persist, report, restore, resume};
 use remuda_status::inspections::Inspections;
 use remuda_status::tracker::Tracker;
+use remuda_sys::supervise;
 use remuda_throttle::Rate;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
@@ -124,8 +125,8 @@ impl Fleet {
         control_lost_timeout: Duration,
     ) -> Result<Arc<Fleet>, StoreError> {
         let (fleet, queue) = Fleet::load(store, ca, vault, address, control_lost_timeout).await?;
-        tokio::spawn(write_reports(Arc::downgrade(&fleet), queue));
-        tokio::spawn(liveness::watch(Arc::downgrade(&fleet)));
+        tokio::spawn(supervise::task("report writer", write_reports(Arc::downgrade(&fleet), queue)));
+        tokio::spawn(supervise::task("failure detector", liveness::watch(Arc::downgrade(&fleet))));
         Ok(fleet)
     }
 

@@ -4,6 +4,8 @@ pub(crate) mod admin_key;
 mod audit;
 mod network;
 mod open;
+#[cfg(test)]
+mod panic_tests;
 mod process;
 mod public_tls;
 mod roles;
@@ -26,6 +28,7 @@ use remuda_cluster::key::ClusterKey;
 use remuda_decide::detector;
 use remuda_decide::pools::Pool;
 use remuda_decide::state::{ApiKey, FleetRecord, State, Token};
+use remuda_sys::supervise;
 use remuda_sys::watchdog::Watchdog;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -170,6 +173,7 @@ impl Server {
 }
 
 /// Opens everything and begins to serve. Errors are one sentence that says what to do.
+/// A panic in a long-lived task of the server ends the process.
 pub async fn start(mut options: ServerOptions) -> anyhow::Result<Server> {
     options.listen = listen::socket::covering(options.listen, options.advertise);
     check_addresses(options.advertise, options.listen)?;
@@ -215,12 +219,12 @@ pub async fn start(mut options: ServerOptions) -> anyhow::Result<Server> {
     let ServerOptions { snapshots, network, ipv6_prefix, .. } = options;
     let outages = Arc::default();
     let roles = Roles { common, gateway, discovery, snapshots, network: network.clone(), ipv6_prefix, outages };
-    process.tasks.spawn(roles.run(first));
+    process.tasks.spawn(supervise::task("server role", roles.run(first)));
     let environments = process.loaded().await?;
     if token.is_empty() {
         open::check_flags(&environments.default.state(), &network, ipv6_prefix)?;
     }
-    process.tasks.spawn(listen::serve(listener, tls, app));
+    process.tasks.spawn(supervise::task("API listener", listen::serve(listener, tls, app)));
     Ok(Server { ready: Ready { address, listen, token, ca_path, key_path }, environments, process })
 }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp};
+use remuda_sys::supervise;
 use tokio::sync::watch;
 
 use crate::Error;
@@ -67,7 +68,7 @@ impl Term {
             renewed: Mutex::new(sent),
             has_ended: watch::Sender::new(false),
         });
-        etcd::runtime()?.spawn(keep_renewed(Arc::downgrade(&term)));
+        etcd::runtime()?.spawn(supervise::task("lease renewal", keep_renewed(Arc::downgrade(&term))));
         Ok(Some(term))
     }
 

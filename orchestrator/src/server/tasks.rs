@@ -1,6 +1,9 @@
 //! The server's background tasks. They start again, with new [`Environments`], at each change of role.
+//! A panic in one of them ends the server.
 
 use std::sync::Arc;
+
+use remuda_sys::supervise;
 
 use super::admin_key;
 use crate::backup::snapshots::{self, Schedule};
@@ -11,9 +14,9 @@ use crate::link::Discovery;
 /// Runs on a single server and on the leader.
 pub(super) async fn on_leader(environments: &Arc<Environments>, discovery: &Arc<Discovery>) {
     tokio::join!(
-        crate::servers::lead(environments.clone()),
-        super::user_checks::run(environments),
-        crate::rotation::lead(environments.clone(), discovery.clone()),
+        supervise::task("server membership", crate::servers::lead(environments.clone())),
+        supervise::task("user checks", super::user_checks::run(environments)),
+        supervise::task("key rotation", crate::rotation::lead(environments.clone(), discovery.clone())),
     );
 }
 
@@ -25,13 +28,13 @@ pub(super) async fn on_every_server(
     outages: &Arc<Deliveries>,
 ) {
     tokio::join!(
-        snapshots::run(environments.clone(), schedule),
-        crate::backup::uploads::run(environments.clone(), schedule),
-        crate::backup::pruning::run(environments.clone()),
-        admin_key::watch(environments.clone()),
-        super::audit::run(environments.clone()),
-        crate::servers::watch(environments.clone()),
-        crate::status::monitor(environments.clone(), outages.clone()),
-        crate::rotation::follow(environments.clone(), discovery.clone()),
+        supervise::task("snapshots", snapshots::run(environments.clone(), schedule)),
+        supervise::task("backup uploads", crate::backup::uploads::run(environments.clone(), schedule)),
+        supervise::task("backup pruning", crate::backup::pruning::run(environments.clone())),
+        supervise::task("admin key watch", admin_key::watch(environments.clone())),
+        supervise::task("audit log", super::audit::run(environments.clone())),
+        supervise::task("server list", crate::servers::watch(environments.clone())),
+        supervise::task("problem monitor", crate::status::monitor(environments.clone(), outages.clone())),
+        supervise::task("key updates", crate::rotation::follow(environments.clone(), discovery.clone())),
     );
 }

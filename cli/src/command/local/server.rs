@@ -13,6 +13,7 @@ use remuda_orchestrator::members::{Options, removed};
 use remuda_orchestrator::pki::names::{self, InvalidName};
 use remuda_orchestrator::server::{NetworkOptions, Pools};
 use remuda_orchestrator::{Ipv6Prefix, Ready, ServerOptions};
+use remuda_sys::supervise;
 use tokio::sync::oneshot;
 
 use super::agent::HostArgs;
@@ -147,12 +148,12 @@ async fn serve(args: Forwarded<Args>, program: PathBuf, advertise: IpAddr, clust
         ..ServerOptions::at(args.data_dir.clone(), advertise)
     };
     let beside = args.clone();
-    let agent = tokio::spawn(async move {
+    let agent = tokio::spawn(supervise::task("local agent", async move {
         match ready.await {
             Ok(ready) if !beside.no_agent => keep_agent(&beside, program, &ready).await,
             _ => {}
         }
-    });
+    }));
     let ended = remuda_orchestrator::run(options).await;
     agent.abort();
     if ended.is_ok() && !args.no_agent {

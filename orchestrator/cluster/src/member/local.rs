@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use futures::future::join_all;
 use remuda_api::inspection::Disk;
+use remuda_sys::supervise;
 use tokio::sync::watch;
 
 use super::config::{self, Backend, Config, Managed};
@@ -126,14 +127,14 @@ impl Members {
 
     fn enter(self: &Arc<Self>, config: Config, etcd: Etcd, member: Option<Member>) {
         if member.is_some() {
-            tokio::spawn(maintain_periodically(Arc::downgrade(self)));
+            tokio::spawn(supervise::task("etcd maintenance", maintain_periodically(Arc::downgrade(self))));
         }
         let keys = self.read_key_status();
         let mut inner = self.inner();
         inner.keys = keys;
         (inner.cluster, inner.member) = (Some((config, etcd)), member);
         self.is_clustered.send_replace(true);
-        tokio::spawn(probe_periodically(Arc::downgrade(self)));
+        tokio::spawn(supervise::task("server probes", probe_periodically(Arc::downgrade(self))));
     }
 
     /// Resolves when this server has an etcd.

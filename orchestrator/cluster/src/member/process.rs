@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid, getppid};
+use remuda_sys::supervise;
 use remuda_throttle::Backoff;
 
 use super::config::{self, Managed};
@@ -113,8 +114,9 @@ impl Member {
         let (supervisor, first) = (shared.clone(), command(&data_dir, &arguments)?);
         // A package upgrade can replace the program between two starts.
         let commands = std::iter::once(Ok(first)).chain(std::iter::repeat_with(move || command(&data_dir, &arguments)));
+        let run = move || supervise::call("etcd supervisor", || supervisor.supervise(commands));
         // The parent-death signal is tied to the thread that forks, so that thread must live as long as the member.
-        std::thread::Builder::new().name("etcd".into()).spawn(move || supervisor.supervise(commands))?;
+        std::thread::Builder::new().name("etcd".into()).spawn(run)?;
         let tls = Tls { ca_pem: managed.ca_pem.clone(), identity: Some((certificate, key)) };
         let settings = Settings { endpoints: vec![format!("https://{}", identity.client_socket())], tls: Some(tls) };
         Ok(Member { shared, settings })
