@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
+use remuda_sys::supervise;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -83,7 +84,7 @@ impl Listeners {
             result => result?,
         };
         let (bound, (stop, stopped)) = (socket.local_addr()?, oneshot::channel());
-        let task = tokio::spawn(self.dispatcher.clone().accept(socket, port, stopped));
+        let task = tokio::spawn(supervise::task("listener", self.dispatcher.clone().accept(socket, port, stopped)));
         Ok(Listener { wanted, bound, stop, task })
     }
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
+use remuda_sys::supervise;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -59,6 +60,7 @@ pub struct Proxy {
 
 impl Proxy {
     /// Starts a proxy inside this process. It writes JSON lines to `log`; a slow writer loses records and delays no request.
+    /// A panic in a long-lived task of the proxy ends the process.
     pub fn start(options: &Options, mut log: Box<dyn Write + Send>) -> io::Result<Proxy> {
         let name = &options.control_socket;
         let socket = UnixListener::bind_addr(&SocketAddr::from_abstract_name(name)?)
@@ -67,7 +69,7 @@ impl Proxy {
         let (mut runtimes, mut workers) = (Vec::new(), Vec::new());
         for _ in &shared.loads {
             let worker = start_runtime("proxy-worker", 1, &mut runtimes)?;
-            worker.spawn(sweep(shared.clone()));
+            worker.spawn(supervise::task("idle connection sweep", sweep(shared.clone())));
             workers.push(worker);
         }
         let tls = Arc::new(Tls::new(shared.clone()).map_err(io::Error::other)?);
@@ -79,17 +81,18 @@ impl Proxy {
             let _control = control.enter();
             tokio::net::UnixListener::from_std(socket)?
         };
-        control.spawn(controller.clone().serve(socket));
-        control.spawn(controller.clone().refresh_names());
+        control.spawn(supervise::task("control socket", controller.clone().serve(socket)));
+        control.spawn(supervise::task("DNS refresh", controller.clone().refresh_names()));
 
         let ((stop_log, stopped), (ended, log_ended), source) = (mpsc::channel(), mpsc::channel(), shared.clone());
-        thread::Builder::new().name("proxy-log".into()).spawn(move || {
+        let write_log = move || {
             while stopped.recv_timeout(FLUSH_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                 source.log.flush(&mut log);
             }
             source.log.flush(&mut log);
             drop(ended);
-        })?;
+        };
+        thread::Builder::new().name("proxy-log".into()).spawn(move || supervise::call("log writer", write_log))?;
         Ok(Proxy { shared, controller, control, runtimes, stop_log, log_ended })
     }
 
@@ -123,5 +126,46 @@ async fn sweep(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         backend::sweep(&shared.table().active_backends);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+    use std::process::Command;
+
+    use super::*;
+    use crate::metrics::Reason;
+
+    const CHILD: &str = "REMUDA_TEST_CHILD";
+
+    struct BrokenWriter;
+
+    impl Write for BrokenWriter {
+        fn write(&mut self, _: &[u8]) -> io::Result<usize> {
+            panic!("a bug");
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_panic_in_the_log_writer_ends_the_process() {
+        if std::env::var_os(CHILD).is_some() {
+            let control_socket = format!("remuda-proxy-panic-{}", std::process::id());
+            let options = Options { control_socket, health_port: None, workers: 1, ..Options::default() };
+            let proxy = Proxy::start(&options, Box::new(BrokenWriter)).unwrap();
+            proxy.shared.log.error(Reason::TooManyConnections, Ipv4Addr::LOCALHOST.into(), "a record to write");
+            // Only a failing test waits this long.
+            thread::sleep(Duration::from_secs(60));
+            return;
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output = child.arg("a_panic_in_the_log_writer").env(CHILD, "1").output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(errors.contains("error: the task `log writer` panicked: a bug"), "{errors}");
     }
 }
