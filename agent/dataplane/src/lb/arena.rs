@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Which parts of an array of `capacity` elements are taken.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Arena {
     /// First element -> elements; regions that rest included.
     taken: BTreeMap<u32, u32>,
@@ -17,20 +17,21 @@ pub(crate) struct Arena {
     by_len: BTreeSet<(u32, u32)>,
     /// Given back then, oldest first.
     resting: VecDeque<(Instant, u32)>,
+    /// The number of references to each region that is in use, by its first element.
+    references: BTreeMap<u32, u32>,
 }
 
 impl Arena {
     pub(crate) fn new(capacity: u32) -> Arena {
-        let mut arena =
-            Arena { taken: BTreeMap::new(), gaps: BTreeMap::new(), by_len: BTreeSet::new(), resting: VecDeque::new() };
+        let mut arena = Arena::default();
         arena.add_gap(0, capacity);
         arena
     }
 
     /// Marks a region that was taken by an agent before this one. False if it is not free as a whole: the map says
-    /// nonsense, and whoever has it there is to be written again.
+    /// nonsense, and whoever has it there is to be written again. A region that was adopted before gets another reference.
     pub(crate) fn adopt(&mut self, base: u32, len: u32) -> bool {
-        if len == 0 {
+        if len == 0 || (self.taken.get(&base) == Some(&len) && self.share(base)) {
             return true;
         }
         let gap = self.gaps.range(..=base).next_back().map(|(start, gap_len)| (*start, *gap_len));
@@ -43,6 +44,7 @@ impl Arena {
         self.add_gap(start, base - start);
         self.add_gap(base + len, start + gap_len - base - len);
         self.taken.insert(base, len);
+        self.references.insert(base, 1);
         true
     }
 
@@ -56,7 +58,18 @@ impl Arena {
         self.remove_gap(base, gap_len);
         self.add_gap(base + len, gap_len - len);
         self.taken.insert(base, len);
+        self.references.insert(base, 1);
         Some(base)
+    }
+
+    /// Adds a reference to a region. Returns false if the region is not in use.
+    pub(crate) fn share(&mut self, base: u32) -> bool {
+        self.references.get_mut(&base).map(|count| *count += 1).is_some()
+    }
+
+    /// The first element of each region of `len` elements that is in use.
+    pub(crate) fn in_use(&self, len: u32) -> impl Iterator<Item = u32> {
+        self.references.keys().copied().filter(move |base| self.taken.get(base) == Some(&len))
     }
 
     /// Something was given back that may not be used yet.
@@ -80,9 +93,14 @@ impl Arena {
         self.taken.values().sum()
     }
 
-    /// Gives a region back.
+    /// Drops a reference. The last one gives the region back.
     pub(crate) fn release(&mut self, base: u32, now: Instant) {
-        self.resting.push_back((now, base));
+        let Some(count) = self.references.get_mut(&base) else { return };
+        *count -= 1;
+        if *count == 0 {
+            self.references.remove(&base);
+            self.resting.push_back((now, base));
+        }
     }
 
     /// Behind the last region.
@@ -180,5 +198,19 @@ mod tests {
         assert_eq!((arena.take(4, now), arena.taken()), (None, 3));
         assert!(arena.wake_all() && !arena.wake_all());
         assert_eq!((arena.take(4, now), arena.taken()), (Some(0), 4));
+    }
+
+    #[test]
+    fn a_shared_region_is_freed_with_its_last_reference() {
+        let now = Instant::now();
+        let mut arena = Arena::new(4);
+        assert!(arena.adopt(0, 4) && arena.adopt(0, 4) && arena.share(0));
+        assert!(!arena.adopt(0, 3), "another length is another region");
+        arena.release(0, now);
+        arena.release(0, now);
+        assert_eq!((arena.take(4, now + GRACE), arena.in_use(4).count()), (None, 1));
+        arena.release(0, now);
+        assert!(!arena.share(0) && arena.in_use(4).next().is_none());
+        assert_eq!(arena.take(4, now + GRACE), Some(0));
     }
 }

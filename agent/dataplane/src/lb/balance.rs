@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use aya::maps::{IterableMap, PerCpuValues};
@@ -30,12 +30,13 @@ use super::held::Held;
 use super::keys::{key_value, twin};
 use super::locals::{self, Locals};
 use super::refusals::Refusals;
-use super::rings::{self, Rings};
+use super::rings::Rings;
+use super::tables::{Latest, Table, Tables};
 use super::values::{backend_value, flags_of, for_outside};
 use super::{adopt, clients, outbound, ports, state::LbState};
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::{Maps, Raw};
-use crate::bpf::{self, batch, mapped::Mapped};
+use crate::bpf::{batch, mapped::Mapped};
 use crate::error::{Attempt, KernelError};
 
 /// What the balancer remembers of maps only this agent writes.
@@ -142,7 +143,7 @@ fn after_backends(kernel: &mut LbState, rested: BTreeSet<u16>) -> Result<(), Ker
 struct Placed {
     old: Option<FrontendValue>,
     value: FrontendValue,
-    ring: Ring,
+    ring: Arc<Ring>,
 }
 
 impl Placed {
@@ -185,8 +186,11 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
     let (vni, mut lists) = (kernel.maps.vni()?, Lists::default());
     super::port_handover::clear_stale(kernel, frontends)?;
     let in_use = outbound::protect(kernel, vni, frontends);
-    let placed: Vec<_> =
-        frontends.iter().map(|frontend| place(kernel, frontend, in_use.contains(&frontend.key), &mut lists)).collect();
+    let mut latest = Latest::default();
+    let placed: Vec<_> = frontends
+        .iter()
+        .map(|frontend| place(kernel, frontend, in_use.contains(&frontend.key), &mut lists, &mut latest))
+        .collect();
     lists.write(kernel)?;
     let mut unowned = own(kernel, frontends);
     let (mut at, mut keys, mut values) = (Vec::new(), Vec::new(), Vec::new());
@@ -208,7 +212,8 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
         let result = placed.and_then(|placed| {
             let refused = unowned.remove(&frontend.id).map(Err);
             let done = refused.or_else(|| written.next()).unwrap_or(Ok(()));
-            if placed.old.is_some() && placed.ring_left().is_some() {
+            let has_other_id = placed.old.is_some_and(|old| old.ring_slots > 0 && old.id != frontend.id);
+            if has_other_id || placed.ring_left().is_some() {
                 is_ring_changed = true;
                 changed.extend([frontend.id].into_iter().chain(placed.old.map(|old| old.id)));
             }
@@ -266,8 +271,9 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
     let vni = kernel.maps.vni()?;
     ports::remove(kernel, keys)?;
     let (mut positions, mut values) = (Vec::new(), Vec::new());
+    let going: BTreeSet<FrontendKey> = keys.iter().copied().collect();
     for (position, key) in keys.iter().enumerate() {
-        let staying = twin(*key).filter(|twin| !keys.contains(twin));
+        let staying = twin(*key).filter(|twin| !going.contains(twin));
         if !staying.map_or(Ok(false), |twin| ports::rewrite(kernel, vni, twin))? {
             positions.push(position);
             values.push(Raw(key_value(vni, *key)));
@@ -297,13 +303,14 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
     Ok(results)
 }
 
-/// A list and, for what is served from outside, a ring, in regions of their own; those that are right already stay
+/// A list and, for what is served from outside, a ring, in regions that equal ones share; those that are right already stay
 /// where they are. `has_outbound`: outbound flows use its port as their source.
 fn place(
     kernel: &mut LbState,
     frontend: &Frontend,
     has_outbound: bool,
     lists: &mut Lists,
+    latest: &mut Latest,
 ) -> Result<Placed, KernelError> {
     let old = kernel.balance.held.value(frontend.key);
     let was = old.unwrap_or_default();
@@ -316,18 +323,20 @@ fn place(
         policy: frontend.settings.policy as u8,
         ..FrontendValue::default()
     };
-    let (region, ring) = match is_served_outside(frontend.key) && has_members(&for_outside(frontend)) {
-        true => place_ring(kernel, &for_outside(frontend), old.filter(|old| old.id == frontend.id))?,
-        false => ((0, 0), Ring::from_slots(Vec::new())),
-    };
+    let Table { region, ring, is_repeated } =
+        match is_served_outside(frontend.key) && has_members(&for_outside(frontend)) {
+            true => place_ring(kernel, &for_outside(frontend), old, latest)?,
+            false => Table { region: (0, 0), ring: Arc::new(Ring::from_slots(Vec::new())), is_repeated: false },
+        };
     (value.ring_base, value.ring_slots) = region;
-    (value.list_base, value.list_count) = place_list(kernel.balance, frontend, old, lists)?;
+    (value.list_base, value.list_count) = place_list(kernel.balance, frontend, old, is_repeated, lists)?;
     // `locals::put` repeats this, and reports a failure.
     let _ = locals::prepare(kernel, frontend);
     // A port that passes to another service gets other rules, and no program must see half of each.
-    value.traffic = traffic_cell(kernel, old.filter(|old| old.id == frontend.id));
+    value.traffic = traffic_cell(kernel, old.filter(|old| old.id == frontend.id), is_repeated);
     let is_same_list = (was.list_base, was.list_count) == (value.list_base, value.list_count);
-    let is_same_ring = (was.ring_base, was.ring_slots) == (value.ring_base, value.ring_slots);
+    let is_same_ring = (was.ring_base, was.ring_slots) == (value.ring_base, value.ring_slots)
+        && (was.id == value.id || value.ring_slots == 0);
     value.generation = was.generation.wrapping_add(u32::from(!is_same_list || !is_same_ring));
     // Before the value says that it asks.
     clients::allow(kernel, frontend.id, &frontend.settings.ranges)?;
@@ -335,9 +344,12 @@ fn place(
 }
 
 /// The cell it has, or a cleared one. A count that cannot be kept is no reason to refuse a frontend.
-fn traffic_cell(kernel: &mut LbState, old: Option<FrontendValue>) -> u32 {
+fn traffic_cell(kernel: &mut LbState, old: Option<FrontendValue>, is_in_range: bool) -> u32 {
     if let Some(old) = old.filter(|old| old.traffic != TRAFFIC_SHARED) {
         return old.traffic;
+    }
+    if is_in_range && !kernel.balance.cells.has_spare() {
+        return TRAFFIC_SHARED;
     }
     /// Asking the machine each time would cost more than all the rest of a frontend.
     static CPUS: OnceLock<usize> = OnceLock::new();
@@ -358,6 +370,8 @@ fn traffic_cell(kernel: &mut LbState, old: Option<FrontendValue>) -> u32 {
 struct Lists {
     positions: Vec<u32>,
     backends: Vec<u32>,
+    /// The position and the length of the last list. The next port of a range shares it if it has the same backends.
+    last: Option<(u32, usize)>,
 }
 
 impl Lists {
@@ -373,6 +387,7 @@ fn place_list(
     balance: &mut Balance,
     frontend: &Frontend,
     old: Option<FrontendValue>,
+    is_in_range: bool,
     lists: &mut Lists,
 ) -> Result<(u32, u32), KernelError> {
     let is_same = balance.held.frontends().get(&frontend.key).is_some_and(|held| held.backends == frontend.backends);
@@ -380,10 +395,18 @@ fn place_list(
         return Ok((old.list_base, old.list_count));
     }
     let count = frontend.backends.len() as u32;
+    if let Some((base, len)) = lists.last.filter(|_| is_in_range)
+        && len == frontend.backends.len()
+        && lists.backends.ends_with(&frontend.backends)
+        && balance.lists.share(base)
+    {
+        return Ok((base, count));
+    }
     let base = balance.lists.take(count, Instant::now());
     let base = base.ok_or_else(|| full(balance, frontend, map::LISTS))?;
     lists.positions.extend(base..base + count);
     lists.backends.extend(&frontend.backends);
+    lists.last = (count > 0).then_some((base, frontend.backends.len()));
     Ok((base, count))
 }
 
@@ -392,34 +415,15 @@ fn place_ring(
     kernel: &mut LbState,
     frontend: &Frontend,
     old: Option<FrontendValue>,
-) -> Result<((u32, u32), Ring), KernelError> {
-    let seed = kernel.maps.host()?.hash_seed;
-    let is_there = |old: &FrontendValue| old.ring_slots > 0;
-    let held = old.filter(is_there).and_then(|old| kernel.balance.ring_map.read(old.ring_base, old.ring_slots));
-    let node_of = |id: u32| kernel.balance.held.node_of(id);
-    let ring = rings::of_fleet(seed, frontend).unwrap_or_else(|| {
-        let before = held.as_ref().map(|slots| kernel.balance.rings.behind(frontend, slots, &node_of));
-        rings::next(seed, frontend, before)
-    });
-    let slots = rings::encoded(&ring, &rings::heard(&frontend.silent, &node_of));
-    if let Some(old) = old.filter(|_| held.as_ref() == Some(&slots)) {
-        return Ok(((old.ring_base, old.ring_slots), ring));
-    }
-    let count = slots.len() as u32;
-    let base = ring_region(kernel.balance, count).filter(|base| kernel.balance.ring_map.write(*base, &slots));
-    let base = base.ok_or_else(|| full(kernel.balance, frontend, map::RINGS))?;
-    Ok(((base, count), ring))
-}
-
-/// Where `count` slots are free. When all are taken or rest, it is waited until no program can be reading those that
-/// rest: many rings change together when a host dies.
-fn ring_region(balance: &mut Balance, count: u32) -> Option<u32> {
-    let first = balance.regions.take(count, Instant::now());
-    if first.is_some() || !balance.regions.has_resting() || bpf::wait_for_programs().is_err() {
-        return first;
-    }
-    balance.regions.wake_all();
-    balance.regions.take(count, Instant::now())
+    latest: &mut Latest,
+) -> Result<Table, KernelError> {
+    let hash_seed = kernel.maps.host()?.hash_seed;
+    let region = |value: FrontendValue| (value.ring_base, value.ring_slots);
+    let before = old.filter(|old| old.id == frontend.id && old.ring_slots > 0).map(region);
+    let Balance { held, rings, regions, ring_map, .. } = &mut *kernel.balance;
+    let mut tables = Tables { hash_seed, held, rings, regions, map: ring_map };
+    let table = tables.place(frontend, before, region(old.unwrap_or_default()), latest);
+    table.ok_or_else(|| full(kernel.balance, frontend, map::RINGS))
 }
 
 /// Slots that are taken, and all there are.

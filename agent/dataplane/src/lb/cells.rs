@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 
 use remuda_abi::traffic::{TRAFFIC_CELLS, TRAFFIC_SHARED};
 
+/// Cells that a range of ports leaves free, so that later services still get their own counters.
+const RESERVED_CELLS: usize = TRAFFIC_CELLS as usize / 4;
+
 /// The cells no frontend has.
 #[derive(Debug, Default)]
 pub(crate) struct Cells {
@@ -21,6 +24,11 @@ impl Cells {
     /// A cell for one frontend, to be cleared by the caller; None: there are no more, and it shares.
     pub(crate) fn take(&mut self) -> Option<u32> {
         self.free.pop()
+    }
+
+    /// Whether a further port of a range may take a cell.
+    pub(crate) fn has_spare(&self) -> bool {
+        self.free.len() > RESERVED_CELLS
     }
 
     pub(crate) fn release(&mut self, cell: u32) {

@@ -27,6 +27,8 @@ pub(crate) struct Locals {
     by_endpoint: BTreeMap<u32, BTreeMap<u32, u32>>,
     /// By frontend id; several may lead to one port.
     served: BTreeMap<u32, BTreeSet<Served>>,
+    /// The same as pairs of port and frontend id, to find the frontends of a port.
+    users: BTreeSet<(Served, u32)>,
     /// What is in map SERVED.
     held: BTreeSet<Served>,
 }
@@ -54,6 +56,7 @@ impl Locals {
         for frontend in held.frontends().values() {
             let here = locals.living(frontend.id);
             let ports = served(held, frontend, &here);
+            locals.users.extend(ports.iter().map(|port| (*port, frontend.id)));
             locals.served.entry(frontend.id).or_default().extend(ports);
         }
         Ok(locals)
@@ -185,6 +188,9 @@ fn write_served(kernel: &mut LbState, frontend_id: u32, wanted: BTreeSet<Served>
         Raw(ServedKey { endpoint_id: *endpoint_id, port_be: *port_be, proto: *proto, pad: 0 })
     };
     let current = kernel.balance.locals.served.remove(&frontend_id).unwrap_or_default();
+    for served in &current {
+        kernel.balance.locals.users.remove(&(*served, frontend_id));
+    }
     for served in &wanted {
         if !kernel.balance.locals.held.contains(served) {
             kernel.maps.served.insert(key(served), frontend_id, 0).attempt(what)?;
@@ -192,12 +198,13 @@ fn write_served(kernel: &mut LbState, frontend_id: u32, wanted: BTreeSet<Served>
         }
     }
     for served in current.difference(&wanted) {
-        let is_others = kernel.balance.locals.served.values().any(|others| others.contains(served));
+        let is_others = kernel.balance.locals.users.range((*served, 0)..=(*served, u32::MAX)).next().is_some();
         if !is_others && kernel.balance.locals.held.remove(served) {
             gone(kernel.maps.served.remove(&key(served))).attempt(what)?;
         }
     }
     if !wanted.is_empty() {
+        kernel.balance.locals.users.extend(wanted.iter().map(|served| (*served, frontend_id)));
         kernel.balance.locals.served.insert(frontend_id, wanted);
     }
     Ok(())

@@ -21,4 +21,5 @@ pub mod refusals;
 pub(crate) mod rescues;
 mod rings;
 pub(crate) mod state;
+mod tables;
 mod values;

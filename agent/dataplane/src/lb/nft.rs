@@ -9,6 +9,8 @@ use remuda_agent_model::devices::HOST_DEVICE;
 
 /// The first source port above Linux's ephemeral range.
 const HIGH_FIRST: u16 = 61_000;
+/// Shorter runs of ports are listed one by one, because a set without intervals is a faster hash table.
+const INTERVAL_MIN_PORTS: usize = 64;
 /// The names that Docker gives its bridges.
 const DOCKER_BRIDGES: [&str; 3] = ["docker0", "docker_gwbridge", "br-*"];
 const RELAY: Ipv4Addr = Ipv4Addr::new(RELAY_OCTETS[0], RELAY_OCTETS[1], RELAY_OCTETS[2], RELAY_OCTETS[3]);
@@ -90,7 +92,7 @@ fn early_sockets(host: &HostConfig) -> String {
     if host.udp_host_ports.is_empty() || host.frontend_ips.is_empty() {
         return String::new();
     }
-    let (addresses, ports) = (set(&host.frontend_ips), set(&host.udp_host_ports));
+    let (addresses, ports) = (set(&host.frontend_ips), port_set(&host.udp_host_ports));
     chain(
         "ports_output",
         "nat hook output priority -99",
@@ -137,7 +139,10 @@ fn firewall_chain(host: &HostConfig, gateway: IpAddr, at_addresses: Vec<(String,
 /// The ports whose packets the uplink's program keeps from the host's stack.
 fn intercepted(host: &HostConfig) -> Vec<(u8, u16)> {
     let mut ports = host.published.clone();
-    ports.push((PROTO_UDP, host.tunnel_port));
+    // nft rejects a port that an interval of the same set contains.
+    if !ports.contains(&(PROTO_UDP, host.tunnel_port)) {
+        ports.push((PROTO_UDP, host.tunnel_port));
+    }
     ports
 }
 
@@ -145,7 +150,7 @@ fn intercepted(host: &HostConfig) -> Vec<(u8, u16)> {
 fn rules(ports: &[(u8, u16)], rule: impl Fn(&str, &str) -> String) -> String {
     let line = |(number, name): (u8, &str)| {
         let own: Vec<u16> = ports.iter().filter(|(protocol, _)| *protocol == number).map(|(_, port)| *port).collect();
-        (!own.is_empty()).then(|| format!("  {}\n", rule(name, &set(&own))))
+        (!own.is_empty()).then(|| format!("  {}\n", rule(name, &port_set(&own))))
     };
     [(PROTO_TCP, "tcp"), (PROTO_UDP, "udp")].into_iter().filter_map(line).collect()
 }
@@ -159,7 +164,27 @@ fn interfaces(names: &[String]) -> String {
     set(&names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>())
 }
 
+/// An anonymous set of distinct ports, with long runs as intervals.
+fn port_set(ports: &[u16]) -> String {
+    let members = |run: &[u16]| match run {
+        [first, .., last] if run.len() >= INTERVAL_MIN_PORTS => vec![format!("{first}-{last}")],
+        _ => run.iter().map(ToString::to_string).collect(),
+    };
+    set(&ports.chunk_by(|one, next| one.checked_add(1) == Some(*next)).flat_map(members).collect::<Vec<_>>())
+}
+
 /// An anonymous set. It must not be empty.
 pub(crate) fn set(members: &[impl ToString]) -> String {
     format!("{{ {} }}", members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_run_of_ports_is_an_interval() {
+        let ports: Vec<u16> = [80, 81].into_iter().chain(10_000..=20_000).chain([u16::MAX, 4789]).collect();
+        assert_eq!(port_set(&ports), "{ 80, 81, 10000-20000, 65535, 4789 }");
+    }
 }

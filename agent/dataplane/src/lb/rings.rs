@@ -10,20 +10,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use remuda_abi::frontend::RingSlot;
-use remuda_agent_model::action::{FleetRing, Frontend, members};
+use remuda_agent_model::action::{FleetRing, Frontend, FrontendKey, Policy, members};
 use remuda_ring::{Member, REMEMBERED, Ring, Slot};
 
 /// The rings this agent has written, by frontend id.
 pub(crate) struct Rings {
     dir: PathBuf,
     kept: BTreeMap<u32, Kept>,
+    /// The frontend that was saved last. The next port of a range shares its memory and its file.
+    saved_id: Option<u32>,
 }
 
-#[derive(Debug, PartialEq)]
-struct Kept {
-    ring: Ring,
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Kept {
+    ring: Arc<Ring>,
     draining: Vec<u32>,
     silent: Vec<u32>,
     /// The fleet's; then `ring` is not kept: it can be had from this.
@@ -35,7 +38,7 @@ impl Kept {
     fn whole(&self) -> Option<Ring> {
         match &self.fleet {
             Some(told) => Ring::of_checkpoint(&told.0.checkpoint),
-            None => Some(self.ring.clone()),
+            None => Some(Ring::clone(&self.ring)),
         }
     }
 }
@@ -52,11 +55,18 @@ impl Rings {
     /// What an agent before this one kept; a file that makes no sense is none.
     pub(crate) fn open(dir: PathBuf) -> Rings {
         let files = fs::read_dir(&dir).into_iter().flatten().flatten();
+        let mut by_content: BTreeMap<Vec<u8>, Option<Kept>> = BTreeMap::new();
         let kept = files.filter_map(|file| {
-            let frontend_id = file.file_name().to_str()?.parse().ok()?;
-            Some((frontend_id, decoded(&fs::read(file.path()).ok()?)?))
+            let frontend_id: u32 = file.file_name().to_str()?.parse().ok()?;
+            let kept = by_content.entry(fs::read(file.path()).ok()?).or_insert_with_key(|bytes| decoded(bytes));
+            Some((frontend_id, kept.clone()?))
         });
-        Rings { kept: kept.collect(), dir }
+        Rings { kept: kept.collect(), dir, saved_id: None }
+    }
+
+    /// What [`Rings::behind`] knows about a frontend.
+    pub(super) fn history(&self, frontend_id: u32) -> Option<&Kept> {
+        self.kept.get(&frontend_id)
     }
 
     /// As far as this agent or the one before it has been told; the fleet's ring is told anew to each agent.
@@ -79,17 +89,33 @@ impl Rings {
 
     /// Keeps the ring that was written. A file that cannot be written costs the next agent its certainty about who is
     /// remembered, nothing else.
-    pub(crate) fn keep(&mut self, frontend: &Frontend, ring: Ring) {
+    pub(crate) fn keep(&mut self, frontend: &Frontend, ring: impl Into<Arc<Ring>>) {
         let fleet = frontend.ring.clone();
-        let ring = if fleet.is_some() { Ring::from_slots(Vec::new()) } else { ring };
-        let kept = Kept { ring, draining: frontend.draining.clone(), silent: frontend.silent.clone(), fleet };
+        let ring = if fleet.is_some() { Arc::new(Ring::from_slots(Vec::new())) } else { ring.into() };
+        let mut kept = Kept { ring, draining: frontend.draining.clone(), silent: frontend.silent.clone(), fleet };
         if self.kept.get(&frontend.id) == Some(&kept) {
             return;
         }
-        if let Err(error) = self.save(frontend.id, &kept) {
+        let twin = self.saved_id.and_then(|id| self.kept.get_key_value(&id)).filter(|(_, other)| **other == kept);
+        let saved = match twin {
+            Some((id, other)) => {
+                kept.ring = other.ring.clone();
+                self.link(frontend.id, *id).or_else(|_| self.save(frontend.id, &kept))
+            }
+            None => self.save(frontend.id, &kept),
+        };
+        self.saved_id = saved.is_ok().then_some(frontend.id);
+        if let Err(error) = saved {
             tracing::warn!(frontend = %frontend.key, %error, "cannot write a Maglev table");
         }
         self.kept.insert(frontend.id, kept);
+    }
+
+    /// Gives a frontend the file of another one, or none if that has none. Files are replaced and never modified.
+    fn link(&self, frontend_id: u32, other_id: u32) -> io::Result<()> {
+        let (path, other) = (self.path(frontend_id), self.path(other_id));
+        let _ = fs::remove_file(&path);
+        if other.exists() { fs::hard_link(other, path) } else { Ok(()) }
     }
 
     /// Only where there is something to remember.
@@ -154,9 +180,17 @@ pub(crate) fn next(seed: u32, frontend: &Frontend, before: Option<Ring>) -> Ring
     remuda_ring::next(seed_of(seed, frontend), before.as_ref(), &members).ring
 }
 
-/// `seed` is what programs have of the environment's.
-fn seed_of(seed: u32, frontend: &Frontend) -> u64 {
-    remuda_ring::seed(u64::from(seed), frontend.id)
+/// `seed` is what programs have of the environment's. Tables that no other host has use one seed, so that ports with the
+/// same backends get the same slots.
+pub(super) fn seed_of(seed: u32, frontend: &Frontend) -> u64 {
+    let is_local = matches!(frontend.key, FrontendKey::HostPort { .. })
+        || matches!(frontend.settings.policy, Policy::Local | Policy::PreferLocal);
+    let id = match &frontend.ring {
+        Some(fleet) => fleet.0.frontend_id,
+        None if is_local => 0,
+        None => frontend.id,
+    };
+    remuda_ring::seed(u64::from(seed), id)
 }
 
 /// The ring as the map holds it. A node is named once in a slot, and not if the owner is there, too: a host knows all
@@ -218,7 +252,7 @@ fn decoded(bytes: &[u8]) -> Option<Kept> {
     let (silent, slots) = list(rest)?;
     let slots = slots.as_chunks().0.iter().map(|[owner, a, b, c]| Slot { owner: *owner, previous: [*a, *b, *c] });
     let (draining, silent, ring) = (draining.to_vec(), silent.to_vec(), Ring::from_slots(slots.collect()));
-    Some(Kept { draining, silent, ring, fleet: None })
+    Some(Kept { draining, silent, ring: Arc::new(ring), fleet: None })
 }
 
 /// A list that begins with its length, and what follows it.

@@ -203,3 +203,35 @@ fn released_ring_files_are_read_whole() {
     let mut slots = rings.kept.values().flat_map(|kept| kept.ring.slots());
     assert!(slots.all(|slot| slot.owner != 0), "every slot has an owner");
 }
+
+#[test]
+fn ports_with_a_local_policy_and_the_same_backends_have_the_same_table() {
+    let settings = FrontendSettings { policy: Policy::Local, ..FrontendSettings::default() };
+    let one = Frontend { settings, ..frontend(&[11, 12, 13], &[]) };
+    assert_eq!(next(7, &one, None), next(7, &Frontend { id: 4, ..one.clone() }, None));
+}
+
+#[test]
+fn a_shared_table_is_stepped_with_its_own_seed_at_every_port() {
+    let sooner = Frontend { backends: vec![11], draining: vec![12, 21], ..told().0 };
+    assert_eq!(seed_of(7, &Frontend { id: 4, ..sooner.clone() }), seed_of(7, &sooner));
+}
+
+#[test]
+fn equal_tables_share_a_file_and_memory_until_one_changes() {
+    use std::os::unix::fs::MetadataExt;
+
+    let dir = tempfile::tempdir().expect("a folder");
+    let draining = frontend(&[11], &[21]);
+    let ring = next(7, &draining, Some(next(7, &frontend(&[11, 21], &[]), None)));
+    let mut rings = Rings::open(dir.path().to_owned());
+    for id in 3..=5 {
+        rings.keep(&Frontend { id, ..draining.clone() }, ring.clone());
+    }
+    assert_eq!(fs::metadata(dir.path().join("3")).expect("a file").nlink(), 3);
+    rings.keep(&Frontend { silent: vec![21], ..draining }, ring);
+    for rings in [rings, Rings::open(dir.path().to_owned())] {
+        assert!(Arc::ptr_eq(&rings.kept[&4].ring, &rings.kept[&5].ring));
+        assert_eq!((rings.told(3).silent, rings.told(4).silent), (vec![21], vec![]));
+    }
+}
