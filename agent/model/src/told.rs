@@ -270,9 +270,15 @@ fn targets(service: &Service) -> Vec<u32> {
     targets.into_iter().filter(|id| *id != service.id).collect()
 }
 
-/// Of the ports it publishes on every host.
+/// Of the ports it publishes on every host, and of the table that they may share.
 fn frontends(service: &Service) -> impl Iterator<Item = u32> {
-    service.ports.iter().map(|port| port.frontend_id).filter(|id| *id != 0)
+    service.ports.iter().map(|port| port.frontend_id).filter(|id| *id != 0).chain(shared_table_id(service))
+}
+
+/// The id of the Maglev table for those ports of a service that have none of their own. A balancer has no such table,
+/// because each of its ports has other backends.
+pub(crate) fn shared_table_id(service: &Service) -> Option<u32> {
+    (service.kind != "balancer" && service.ports.iter().any(|port| port.frontend_id != 0)).then_some(service.id)
 }
 
 /// What [`Told`] keeps apart of a delta.

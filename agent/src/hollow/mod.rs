@@ -29,7 +29,8 @@ const JOINS_AT_ONCE: usize = 8;
 /// Of what they say of their uplinks.
 const UPLINK_MTU_BYTES: u32 = 1500;
 /// The features that affect what the server sends to every host.
-const FEATURES: [&str; 4] = [
+const FEATURES: [&str; 5] = [
+    remuda_api::network::SHARED_TABLES_FEATURE,
     remuda_api::rotation::FEATURE,
     remuda_api::link::PACKED_FEATURE,
     remuda_api::assignment::COPIES_FEATURE,

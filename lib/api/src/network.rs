@@ -11,6 +11,9 @@ pub const HOST_IP_FEATURE: &str = "host-ip";
 /// In [`crate::link::HostFacts::features`]: the agent can publish one port number at several addresses.
 pub const PORT_PER_ADDRESS_FEATURE: &str = "port-per-address";
 
+/// In [`crate::link::HostFacts::features`]: a port without a Maglev table uses the one that has its service's ID.
+pub const SHARED_TABLES_FEATURE: &str = "shared-tables";
+
 /// In [`crate::link::HostFacts::features`]: the agent forwards the connections of routed clients.
 pub const ROUTED_CLIENTS_FEATURE: &str = "routed-clients";
 

@@ -19,6 +19,7 @@ mod native_mtu;
 mod netpolicy;
 mod pair;
 mod peers;
+mod port_range;
 mod ports;
 mod refuse;
 mod rules;

@@ -186,6 +186,20 @@ impl Frontends {
             }
             self.add(any_port, name, check);
         }
+        self.of_published_ports(service, &outside, is_balancer, check);
+    }
+
+    fn of_published_ports(
+        &mut self,
+        service: &Service,
+        outside: &FrontendSettings,
+        is_balancer: bool,
+        check: &mut Checker,
+    ) {
+        let name = Name::Service(&service.name, &service.stack);
+        let shared = crate::told::shared_table_id(service).and_then(|id| self.rings.get(&id)).cloned();
+        // The server sends copies of a shared table for older agents. The original has the seed of the next step.
+        let is_own = |ring: &&FleetRing| ring.0.before != 0 || Some(*ring) != shared.as_ref();
         for port in service.ports.iter().filter(|port| port.published != 0 && port.mode != "host") {
             let (protocol, published, target_port) = self.port(port, name, check);
             let external = Some(&port.external_ip).filter(|text| !text.is_empty());
@@ -198,7 +212,7 @@ impl Frontends {
             let services = if is_balancer { port.backend_services.clone() } else { vec![service.id] };
             let [backends, draining, silent] =
                 [&self.members, &self.draining, &self.silent].map(|all| of(all, &services));
-            let ring = self.rings.get(&id).filter(|_| !port.is_local).cloned();
+            let ring = self.rings.get(&id).filter(is_own).or(shared.as_ref()).filter(|_| !port.is_local).cloned();
             let mut settings = FrontendSettings {
                 host_ip: host_ip(port, name, check),
                 dedicated6: match external {
@@ -226,12 +240,17 @@ impl Frontends {
     /// A host serves a `mode: host` port at a floating address with its own containers, or else with those of other hosts.
     fn at_floating_addresses(&mut self, service: &Service, containers: &[Container], check: &mut Checker) {
         let name = Name::Service(&service.name, &service.stack);
+        if !service.ports.iter().any(|port| port.is_floating) {
+            return;
+        }
+        // The local container gets the connections, and during an update its target can differ from the service's.
+        let serving = of(&self.members, &[service.id]);
+        let mut local: BTreeMap<(&str, u32), &ServicePort> = BTreeMap::new();
+        for own in containers.iter().filter(|one| serving.contains(&one.endpoint_id)).flat_map(|one| &one.host_ports) {
+            local.entry((own.protocol.as_str(), own.published)).or_insert(own);
+        }
         for record in service.ports.iter().filter(|port| port.is_floating) {
-            // The local container gets the connections, and during an update its target can differ from the service's.
-            let serving = of(&self.members, &[service.id]);
-            let mut local =
-                containers.iter().filter(|one| serving.contains(&one.endpoint_id)).flat_map(|one| &one.host_ports);
-            let own = local.find(|own| (&own.protocol, own.published) == (&record.protocol, record.published));
+            let own = local.get(&(record.protocol.as_str(), record.published)).copied();
             let (protocol, port, target_port) = self.port(own.unwrap_or(record), name, check);
             for ip in self.floating.clone() {
                 let [backends, draining, silent] =
@@ -306,13 +325,21 @@ impl Frontends {
         if container.network_mode != "managed" {
             return; // its own sockets answer on the host
         }
+        if container.host_ports.is_empty() {
+            return;
+        }
+        let mut by_number: BTreeMap<u32, Vec<&ServicePort>> = BTreeMap::new();
+        for port in service.iter().flat_map(|service| &service.ports) {
+            by_number.entry(port.published).or_default().push(port);
+        }
+        let numbered = |published: u32| by_number.get(&published).into_iter().flatten().copied();
         // A container keeps the ports of its revision. One that the service now publishes on every host is the service's.
         let is_replaced = |port: &ServicePort| {
             let overlaps = |new: &&ServicePort| {
                 (&new.protocol, new.published) == (&port.protocol, port.published)
                     && (new.host_ip == port.host_ip || new.host_ip.is_empty() || port.host_ip.is_empty())
             };
-            service.iter().flat_map(|service| &service.ports).filter(overlaps).any(|new| new.mode != "host")
+            numbered(port.published).filter(overlaps).any(|new| new.mode != "host")
         };
         for port in container.host_ports.iter().filter(|port| port.published != 0 && !is_replaced(port)) {
             let (protocol, published, target_port) = self.port(port, name, check);
@@ -326,7 +353,7 @@ impl Frontends {
             let is_floating = |own: &ServicePort| {
                 own.is_floating && (&own.protocol, own.published) == (&port.protocol, port.published)
             };
-            let by_port = service.is_some_and(|service| service.ports.iter().any(is_floating));
+            let by_port = numbered(port.published).any(is_floating);
             self.add(
                 Frontend { key, by_port, id, target_port, backends, draining, silent, ring, settings },
                 name,
@@ -364,5 +391,51 @@ impl Frontends {
         if self.frontends.insert(key, frontend).is_some() {
             check.record(name).problem("ports", format!("{key} is already used by another service or container"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use remuda_api::assignment::Ring;
+
+    use super::*;
+    use crate::desired::desired;
+    use crate::desired::fixtures::two_hosts;
+    use crate::told::Told;
+
+    /// Service 100 has a table. Of its ports, 700 has its own, 701 has a copy and 702 has none.
+    fn assignment(shared_number: u64) -> Assignment {
+        let port = |frontend_id: u32| ServicePort {
+            protocol: "udp".into(),
+            mode: "ingress".into(),
+            published: 10_000 + frontend_id,
+            target: 80,
+            frontend_id,
+            ..ServicePort::default()
+        };
+        let ring = |frontend_id, number| Ring { frontend_id, number, checkpoint: vec![1].into(), ..Ring::default() };
+        let mut assignment = two_hosts();
+        let (name, stack, ports) = ("media".into(), "s".into(), [700, 701, 702].map(port).into());
+        assignment.services.push(Service { id: 100, name, stack, ports, ..Service::default() });
+        assignment.rings = vec![ring(100, shared_number), ring(700, 2), ring(701, 5)];
+        assignment
+    }
+
+    #[test]
+    fn a_port_without_a_table_of_its_own_uses_that_of_its_service() {
+        let desired = desired(&assignment(5), &[]).expect("valid");
+        let table = |port: u16| {
+            let frontend = desired.frontends.get(&FrontendKey::Published { protocol: 17, port })?;
+            Some(frontend.ring.as_ref()?.0.frontend_id)
+        };
+        assert_eq!([10_700, 10_701, 10_702].map(table), [Some(700), Some(100), Some(100)]);
+    }
+
+    #[test]
+    fn a_change_of_the_shared_table_is_a_change_of_its_service() {
+        let (before, after) = (Told::from(assignment(5)), Told::from(assignment(6)));
+        let touched = after.touched(&before, []);
+        assert!(touched.contains(&100));
+        assert!(after.alone(&touched).rings.iter().any(|ring| (ring.frontend_id, ring.number) == (100, 6)));
     }
 }

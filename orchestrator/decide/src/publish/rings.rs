@@ -5,6 +5,8 @@
 //! number, digest and slots, so that a server that was restarted goes on from the same ring. Hosts that hold the ring
 //! before take the same step; all others get the slots themselves ([`told`]).
 
+mod shared;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -20,14 +22,25 @@ use crate::traffic::canary;
 /// that are published no more, or that nobody is behind.
 pub fn follow(state: &mut State) {
     let published = published(state);
-    let members = members(state, &published);
-    let next: BTreeMap<u32, Arc<state::Ring>> = published
-        .into_iter()
-        .filter_map(|(frontend_id, services)| {
-            let behind = behind(&members, &services);
-            Some((frontend_id, stepped(state, frontend_id, behind)?))
-        })
-        .collect();
+    let members = members(state, published.values().flat_map(|port| &port.services).copied().collect());
+    let mut ports: BTreeMap<(Option<u32>, &[u32]), Vec<u32>> = BTreeMap::new();
+    for (frontend_id, port) in &published {
+        ports.entry((port.shared_id, port.services.as_slice())).or_default().push(*frontend_id);
+    }
+    let mut next: BTreeMap<u32, Arc<state::Ring>> = BTreeMap::new();
+    for ((shared_id, services), mut own) in ports {
+        let behind = behind(&members, services);
+        if let Some(shared_id) = shared_id {
+            let sharing = shared::take_ports(state, shared_id, &mut own);
+            if !sharing.is_empty()
+                && let Some(ring) = stepped(state, shared_id, behind.clone())
+            {
+                next.extend(shared::copies(state, &ring, &sharing));
+                next.insert(shared_id, ring);
+            }
+        }
+        next.extend(own.into_iter().filter_map(|id| Some((id, stepped(state, id, behind.clone())?))));
+    }
     if !next.values().map(Arc::as_ptr).eq(state.rings.values().map(Arc::as_ptr)) {
         state.rings = next.into();
     }
@@ -46,8 +59,16 @@ pub fn told(state: &State) -> Vec<assignment::Ring> {
     state.rings.iter().map(ring).collect()
 }
 
-/// Frontend id of each port that is published on every host -> the services behind it.
-fn published(state: &State) -> BTreeMap<u32, Vec<u32>> {
+/// A port that is published on every host.
+struct Port {
+    /// The services behind it.
+    services: Vec<u32>,
+    /// The id of the table that it may share with the other ports of its service.
+    shared_id: Option<u32>,
+}
+
+/// By frontend id.
+fn published(state: &State) -> BTreeMap<u32, Port> {
     let has_any = |service: &&Arc<state::Service>| service.frontend_ids.iter().any(|id| *id != 0);
     let mut published = BTreeMap::new();
     for service in state.services.values().filter(has_any) {
@@ -55,7 +76,7 @@ fn published(state: &State) -> BTreeMap<u32, Vec<u32>> {
         for port in told.ports.into_iter().filter(|port| port.published != 0 && port.frontend_id != 0) {
             let is_balancer = told.kind == "balancer";
             let services = if is_balancer { port.backend_services } else { vec![service.id] };
-            published.insert(port.frontend_id, services);
+            published.insert(port.frontend_id, Port { services, shared_id: (!is_balancer).then_some(service.id) });
         }
     }
     published
@@ -63,8 +84,7 @@ fn published(state: &State) -> BTreeMap<u32, Vec<u32>> {
 
 /// Endpoint ids and weights of the services behind published ports, by service: those that serve with the service's
 /// weight times their own, those that drain with none.
-fn members(state: &State, published: &BTreeMap<u32, Vec<u32>>) -> BTreeMap<u32, Vec<(u32, u32)>> {
-    let behind: BTreeSet<u32> = published.values().flatten().copied().collect();
+fn members(state: &State, behind: BTreeSet<u32>) -> BTreeMap<u32, Vec<(u32, u32)>> {
     let mut members: BTreeMap<u32, Vec<(u32, u32)>> = BTreeMap::new();
     let containers: Vec<_> = behind.iter().flat_map(|id| state.containers_of(*id)).collect();
     let reachable = publish::reachable_services(state, &containers);

@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -115,8 +114,7 @@ fn a_service_of_three_times_the_weight_gets_three_times_the_slots_behind_a_balan
     state.services.insert(8, Arc::new(other));
     next_generation(&mut state, &[(11, Change::Serves), (12, Change::Serves)]);
     state.edit_container(&key(&state, 12), |container| container.service_id = 8);
-    let published = BTreeMap::from([(FRONTEND, vec![SERVICE, 8])]);
-    let members = behind(&members(&state, &published), &published[&FRONTEND]);
+    let members = behind(&members(&state, [SERVICE, 8].into()), &[SERVICE, 8]);
     assert_eq!(members, [(11, 1), (12, 3)]);
     let step = stepped(&state, FRONTEND, members).expect("a ring");
     let ring = Ring::of_checkpoint(&step.checkpoint).expect("a checkpoint");
@@ -134,6 +132,70 @@ fn a_server_that_was_restarted_goes_on_from_the_same_ring() {
     let empty = State { revision: state.revision, rings: Default::default(), ..state.clone() };
     let removed = persist::writes(&state, &empty).expect("records");
     assert_eq!(removed, [persist::Write::Delete(format!("ring/{FRONTEND:08x}"))]);
+}
+
+/// Gives the service `count` ports, with the ids from [`FRONTEND`] on.
+fn publish_ports(state: &mut State, count: u16) {
+    let service = Arc::make_mut(state.services.get_mut(&SERVICE).expect("the service"));
+    let port = |n: u16| PortSpec { target: 80, published: Some(8080 + n), ..PortSpec::default() };
+    service.spec.ports = (0..count).map(port).collect();
+    service.frontend_ids = (FRONTEND..).take(count.into()).collect();
+}
+
+fn set_upgraded(state: &mut State, is_upgraded: bool) {
+    for id in 1..=3 {
+        let feature = is_upgraded.then(|| remuda_api::network::SHARED_TABLES_FEATURE.to_owned());
+        Arc::make_mut(state.nodes.get_mut(&id).expect("a host")).facts.features = feature.into_iter().collect();
+    }
+}
+
+#[test]
+fn new_ports_share_a_table_and_an_existing_port_keeps_its_own() {
+    let mut state = fleet();
+    set_upgraded(&mut state, true);
+    next_generation(&mut state, &[(11, Change::Serves), (12, Change::Serves)]);
+    let existing = state.rings[&FRONTEND].clone();
+    assert_eq!(state.rings.len(), 1, "a single port has nothing to share");
+    publish_ports(&mut state, 10_001);
+    next_generation(&mut state, &[]);
+    assert!(Arc::ptr_eq(&existing, &state.rings[&FRONTEND]));
+    next_generation(&mut state, &[(13, Change::Serves)]);
+    let (shared, copy) = (&state.rings[&SERVICE], &state.rings[&(FRONTEND + 1)]);
+    assert_eq!((shared.number, shared.before), (3, 2));
+    assert_eq!((&copy.checkpoint, copy.before), (&shared.checkpoint, 0));
+    assert_eq!(state.rings[&FRONTEND].before, existing.number);
+    assert!(state.rings.len() < 64, "{} tables", state.rings.len());
+}
+
+#[test]
+fn a_few_ports_do_not_share_a_table_while_a_host_has_an_older_agent() {
+    let mut state = fleet();
+    publish_ports(&mut state, 3);
+    next_generation(&mut state, &[(11, Change::Serves), (12, Change::Serves)]);
+    let before = state.rings.clone();
+    assert_eq!(before.keys().copied().collect::<Vec<_>>(), [FRONTEND, FRONTEND + 1, FRONTEND + 2]);
+    set_upgraded(&mut state, true);
+    next_generation(&mut state, &[]);
+    assert_eq!(state.rings, before);
+}
+
+#[test]
+fn an_agent_that_is_rolled_back_gets_the_shared_slots_for_every_port_until_it_is_upgraded() {
+    let mut state = fleet();
+    set_upgraded(&mut state, true);
+    publish_ports(&mut state, 200);
+    next_generation(&mut state, &[(11, Change::Serves), (12, Change::Serves)]);
+    set_upgraded(&mut state, false);
+    next_generation(&mut state, &[]);
+    let held = publish::assignment(&state, &Shared::of(&state), 1);
+    let mut state = restarted(&state);
+    next_generation(&mut state, &[(12, Change::Drains), (13, Change::Serves)]);
+    let held = taken(&held, &publish::assignment(&state, &Shared::of(&state), 1), state.fleet.hash_seed);
+    let shared = state.rings[&SERVICE].clone();
+    assert_eq!(held.rings.iter().filter(|ring| ring.checkpoint == shared.checkpoint).count(), 201);
+    set_upgraded(&mut state, true);
+    next_generation(&mut state, &[]);
+    assert!(state.rings.len() < 64 && state.rings[&SERVICE] == shared);
 }
 
 fn restarted(state: &State) -> State {
