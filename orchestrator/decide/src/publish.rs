@@ -10,7 +10,7 @@ pub mod policy;
 mod records;
 pub mod rings;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::assignment::{
@@ -139,7 +139,9 @@ fn environment(state: &State) -> Environment {
 /// A service as hosts know it.
 pub(crate) fn service(state: &State, service: &state::Service) -> Service {
     // A port that passed on to another service is that one's; hosts refuse an assignment with two.
-    let is_own = |port: &PortSpec| !service.removing || !has_successor(state, port);
+    let has_ports_to_pass = service.removing && !service.spec.ports.is_empty();
+    let staying = if has_ports_to_pass { staying_ports(state) } else { BTreeMap::new() };
+    let is_own = |port: &PortSpec| !has_successor(state, &staying, port);
     let ports = service.spec.ports.iter().zip(service.frontend_ids.iter().copied().chain(std::iter::repeat(0)));
     let serving = port_backends::serving_revisions(state, service);
     let ports = ports.filter(|(port, _)| is_own(port)).map(|(port, id)| ServicePort {
@@ -239,10 +241,20 @@ fn kind(spec: &ServiceSpec) -> &'static str {
     }
 }
 
-fn has_successor(state: &State, port: &PortSpec) -> bool {
-    let same = |other: &PortSpec| crate::stack::declare::ports::overlap(state, port, other);
-    let living = state.services.values().filter(|service| !service.removing);
-    port.published.is_some() && living.flat_map(|service| &service.spec.ports).any(same)
+/// The published ports of the services that stay, by number.
+fn staying_ports(state: &State) -> BTreeMap<u16, Vec<&PortSpec>> {
+    let mut ports: BTreeMap<u16, Vec<&PortSpec>> = BTreeMap::new();
+    for port in state.services.values().filter(|service| !service.removing).flat_map(|service| &service.spec.ports) {
+        if let Some(number) = port.published {
+            ports.entry(number).or_default().push(port);
+        }
+    }
+    ports
+}
+
+fn has_successor(state: &State, staying: &BTreeMap<u16, Vec<&PortSpec>>, port: &PortSpec) -> bool {
+    let others = port.published.and_then(|number| staying.get(&number));
+    others.is_some_and(|others| others.iter().any(|other| crate::stack::declare::ports::overlap(state, port, other)))
 }
 
 /// A balancer has no endpoints to list: its name is its VIP's.

@@ -101,7 +101,7 @@ impl Candidate {
     pub fn give_back(&mut self, service_id: u32, claim: &Claim) {
         self.used_cpu_milli = self.used_cpu_milli.saturating_sub(claim.cpu_milli);
         self.used_memory_bytes = self.used_memory_bytes.saturating_sub(claim.memory_bytes);
-        self.used_ports.retain(|port, _| !claim.host_ports.contains(port));
+        claim.host_ports.iter().for_each(|port| drop(self.used_ports.remove(port)));
         self.containers = self.containers.saturating_sub(1);
         // Who listens there is most likely this very container.
         self.listening.retain(|port, _| !claim.host_ports.contains(port));

@@ -32,8 +32,8 @@ pub(crate) const INTERPOLATION_DEPTH_MAX: u32 = 8;
 /// Most problems shown: more than anyone reads, few enough to print at once.
 pub(crate) const PROBLEMS_MAX: usize = 1_000;
 
-/// Most ports one stack may name, ranges counted port by port.
-pub(crate) const PORTS_MAX: usize = 4_096;
+/// Most ports one stack may name, ranges counted port by port. They take up to half of the largest request.
+pub(crate) const PORTS_MAX: usize = 16_384;
 
 /// Longest way from a file that is given to one it includes, over those between them.
 pub(crate) const INCLUDES_MAX: usize = 16;

@@ -97,8 +97,10 @@ fn first_port(range: &RangeInclusive<u16>, request: &Request, place: &Place, con
         return *range.start();
     }
     let earlier = context.references.published.iter().filter(|other| other.protocol == request.protocol);
-    let taken: HashSet<u16> = earlier.map(|other| other.port).collect();
-    let port = range.clone().find(|port| !taken.contains(port)).unwrap_or(*range.start());
+    // A file can have thousands of such entries, so a hash set for each would be too slow.
+    let mut is_taken = vec![false; usize::from(u16::MAX) + 1];
+    earlier.for_each(|other| is_taken[usize::from(other.port)] = true);
+    let port = range.clone().find(|port| !is_taken[usize::from(*port)]).unwrap_or(*range.start());
     let message = format!("only port {port} of this range is published, and it serves all replicas");
     context.report.notice(place.clone(), message);
     port

@@ -75,3 +75,10 @@ fn a_host_port_that_the_server_chose_is_not_printed() {
     let printed = print(&stack_with(vec![PortSpec { published: Some(30_000), auto_publish: true, ..port(80) }]));
     assert_eq!(printed["services"]["web"]["ports"], json!([{"target": 80, "protocol": "tcp", "mode": "ingress"}]));
 }
+
+#[test]
+fn a_stack_can_publish_a_large_range_up_to_the_limit() {
+    assert_eq!(web("ports: ['10000-20000:10000-20000/udp']").ports.len(), 10_001);
+    let found = problems(&web_file("ports: ['10000-30000:10000-30000/udp']"));
+    assert!(found.len() == 1 && found[0].contains("at most 16384 ports"), "{found:?}");
+}

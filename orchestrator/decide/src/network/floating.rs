@@ -115,7 +115,7 @@ pub fn host_ports(service: &Service) -> impl Iterator<Item = &PortSpec> {
     service.spec.ports.iter().filter(is_local)
 }
 
-/// Whether the holder of a floating IPv4 address forwards this port to the hosts of the service's containers.
+/// Whether the holder of a floating IPv4 address forwards this port of the service to the hosts of its containers.
 ///
 /// It does not if another service has the same port on other hosts, nor for the host's network, whose ports must pass
 /// the firewall of their host.
@@ -134,7 +134,7 @@ pub fn is_forwarded(state: &State, service: &Service, port: &PortSpec) -> bool {
         && service.spec.network_mode == NetworkMode::Managed
         && !service.removing
         && port.host_ip.is_none()
-        && has_it(service)
+        && port.published.is_some()
         && !state.services.values().any(|other| is_rival(other))
 }
 

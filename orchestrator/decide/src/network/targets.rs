@@ -133,8 +133,14 @@ pub(crate) fn earlier_routes<'a>(old: Targets<'a>, new: Targets<'a>) -> BTreeMap
 pub(crate) fn published_target(spec: &ServiceSpec, port: &PortSpec) -> Option<u16> {
     let is_same =
         |own: &&PortSpec| own.published.is_some() && (own.published, own.protocol) == (port.published, port.protocol);
+    // In a range, the distance of two ports is the difference of their numbers, so the search ends at its first port.
+    let in_range = |(at, first): (usize, &PortSpec)| {
+        let own = spec.ports.get(at + usize::from(port.published?.checked_sub(first.published?)?));
+        own.filter(is_same).filter(|own| own.host_ip == port.host_ip).map(|own| own.target)
+    };
     // One number can be published at several addresses.
-    spec.ports.iter().filter(is_same).min_by_key(|own| own.host_ip != port.host_ip).map(|own| own.target)
+    let at_any = || spec.ports.iter().find(is_same).map(|own| own.target);
+    spec.ports.iter().enumerate().find_map(in_range).or_else(at_any)
 }
 
 /// Every route that both specs have. A renamed route is known by its rule.

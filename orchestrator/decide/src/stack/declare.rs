@@ -7,7 +7,7 @@ pub mod networks;
 pub mod ports;
 mod room;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remuda_api::assignment::Container;
@@ -272,13 +272,18 @@ fn frontend_ids(state: &mut State, held: &Service, spec: &ServiceSpec) -> Result
     let mut used = ids_in_use(state);
     used.insert(held.id);
     let mut ids = Vec::with_capacity(spec.ports.len());
+    let mut by_number: BTreeMap<Option<u16>, Vec<(&PortSpec, &u32)>> = BTreeMap::new();
+    for (old, id) in held.spec.ports.iter().zip(&held.frontend_ids).filter(|(_, id)| **id != 0) {
+        by_number.entry(old.published).or_default().push((old, id));
+    }
+    let mut given: BTreeSet<u32> = BTreeSet::new();
     for port in &spec.ports {
         let same =
             |old: &PortSpec| (old.published, old.protocol, old.mode) == (port.published, port.protocol, port.mode);
         // A number can be in use at several addresses. A port whose address changes takes an id that no other keeps.
         let is_kept = |old: &PortSpec| spec.ports.iter().any(|new| new.host_ip == old.host_ip && same(new));
-        let before =
-            || held.spec.ports.iter().zip(&held.frontend_ids).filter(|(old, id)| same(old) && !ids.contains(*id));
+        let numbered = by_number.get(&port.published).map_or(&[][..], Vec::as_slice);
+        let before = || numbered.iter().copied().filter(|(old, id)| same(old) && !given.contains(*id));
         let kept = before().find(|(old, _)| old.host_ip == port.host_ip);
         let kept = kept.or_else(|| before().find(|(old, _)| !is_kept(old))).map(|(_, id)| *id);
         let id = match (port.published, port.mode) {
@@ -289,6 +294,7 @@ fn frontend_ids(state: &mut State, held: &Service, spec: &ServiceSpec) -> Result
             _ => 0,
         };
         used.insert(id);
+        given.insert(id);
         ids.push(id);
     }
     Ok(ids)

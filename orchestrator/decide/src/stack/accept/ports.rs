@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use remuda_api::names;
-use remuda_api::network::PORT_PER_ADDRESS_FEATURE;
+use remuda_api::network::{PORT_PER_ADDRESS_FEATURE, SHARED_TABLES_FEATURE};
 use remuda_api::spec::{NetworkMode, PortSpec, PublishMode, ServiceSpec, StackSpec};
 
 use super::{Faults, shown};
@@ -13,6 +13,9 @@ use crate::stack::declare::ports::{
     address, has_address, outdated_host, overlap, reserved, share_address, unbindable6,
 };
 use crate::state::{HostPort, Node, Service, State};
+
+/// The limit of a stack in the releases that have a Maglev table for each port.
+const OLDER_AGENT_PORTS_MAX: usize = 4_096;
 
 /// The ports that use each number, with their services.
 type Holders<'a> = BTreeMap<HostPort, Vec<(String, &'a PortSpec)>>;
@@ -32,6 +35,9 @@ pub(super) fn check(
         let before = state.service(stack, name);
         if let Some(why) = ignored_firewall(state, service) {
             faults.add(format!("services.{name}.traffic.host_firewall"), why);
+        }
+        if let Some(why) = too_many_ports(state, service, before.map(|stored| &stored.spec)) {
+            faults.add(format!("services.{name}.ports"), why);
         }
         for (index, port) in service.ports.iter().enumerate() {
             let base = format!("services.{name}.ports[{index}]");
@@ -62,19 +68,31 @@ pub(super) fn check(
                 let note = upgrade_note(state, port, other);
                 faults.add(&field, format!("{published} is already published by {holder}{note}"));
             }
-            let is_ours = before.is_some_and(|service| publishes(&service.spec.ports, port));
+            let is_ours = || before.is_some_and(|service| publishes(&service.spec.ports, port));
             let is_affected = |node: &Node| address(port).is_none_or(|ip| has_address(state, node, ip));
             if port.mode == PublishMode::Ingress
-                && !is_ours
                 && !sharing.contains(&format!("{stack}/{name}"))
                 && let Some((node, process)) =
                     held.get(&published).into_iter().flatten().find(|held| is_affected(held.0))
+                && !is_ours()
             {
                 let holder = format!("{process} on host {}", node.name);
                 faults.add(&field, format!("{published} is in use by {holder}: stop it or publish another port"));
             }
         }
     }
+}
+
+/// The error for a service that gets more published ports than an older agent can serve.
+fn too_many_ports(state: &State, service: &ServiceSpec, before: Option<&ServiceSpec>) -> Option<String> {
+    let count = |spec: &ServiceSpec| spec.ports.iter().filter(|port| port.published.is_some()).count();
+    if count(service) <= OLDER_AGENT_PORTS_MAX.max(before.map_or(0, count)) {
+        return None;
+    }
+    let host = state.host_without(SHARED_TABLES_FEATURE)?;
+    Some(format!(
+        "the agent on host {host} cannot serve more than {OLDER_AGENT_PORTS_MAX} published ports: upgrade it first"
+    ))
 }
 
 /// Every host is told of them.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::link::HostFacts;
-use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE};
+use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE, SHARED_TABLES_FEATURE};
 use remuda_api::resource::HostState;
 use remuda_api::spec::reserved::METRICS_MOVED_FEATURE;
 use remuda_api::spec::{PortSpec, PublishMode, ServiceSpec, StackSpec};
@@ -168,4 +168,21 @@ fn a_start_first_update_without_room_has_a_warning() {
             "{hosts}"
         );
     }
+}
+
+#[test]
+fn a_large_range_needs_agents_that_share_tables_and_keeps_its_ids() {
+    let mut state = fleet(&[&[]]);
+    let mut spec = stack((10_000..=20_000).map(|number| port(number, None)).collect());
+    assert!(accept::stack(&state, "s", &spec, false)[0].message.contains("host h1 cannot serve more than 4096"));
+    Arc::make_mut(state.nodes.get_mut(&1).expect("h1")).facts.features.push(SHARED_TABLES_FEATURE.into());
+    assert_eq!(accept::stack(&state, "s", &spec, false), []);
+    let mut ids = |spec: &StackSpec| {
+        state.revision += 1;
+        declare::stack(&mut state, spec, false).expect("room");
+        state.service("s", "web").expect("web").frontend_ids.clone()
+    };
+    let before = ids(&spec);
+    spec.services.get_mut("web").expect("web").ports.remove(0);
+    assert_eq!(ids(&spec), before[1..]);
 }
