@@ -14,6 +14,7 @@ pub(crate) mod naming_tests;
 mod netpolicy_tests;
 mod options_tests;
 pub(crate) mod outside_tests;
+mod panic_tests;
 mod places_tests;
 mod records_tests;
 mod rfc8906_tests;

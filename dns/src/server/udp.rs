@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
@@ -193,6 +194,14 @@ impl Worker {
 
     /// Writes the answer to `packet`; nothing if it gets none, or not yet.
     fn answer(&mut self, packet: &[u8], from: SocketAddr, answer: &mut Vec<u8>) {
+        // The thread serves all containers, so a panic must lose only this query.
+        if catch_unwind(AssertUnwindSafe(|| self.write_answer(packet, from, answer))).is_err() {
+            answer.clear();
+            self.ready = Ready::default();
+        }
+    }
+
+    fn write_answer(&mut self, packet: &[u8], from: SocketAddr, answer: &mut Vec<u8>) {
         let (shared, asker) = (&self.shared, from.ip());
         shared.counters.add(Counter::QueriesUdp);
         let edition = shared.edition();
