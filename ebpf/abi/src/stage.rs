@@ -108,6 +108,7 @@ macro_rules! define {
 
             /// VERIFIER: a mask, because a `match` would become a table in read-only data.
             #[inline(always)]
+            #[expect(clippy::bad_bit_mask, reason = "some rows have no flags")]
             const fn has(self, flag: u8) -> bool {
                 let mut stages = 0u64;
                 $(stages |= (((0 $(| $flag)*) & flag != 0) as u64) << $index;)*

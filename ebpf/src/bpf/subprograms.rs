@@ -97,6 +97,7 @@ pub fn run(p: &mut Skb, stage: Stage) -> i32 {
         let index = (code - FIRST_STAGE) as u32;
         jump_to::<{ Stage::PolicyCheck.index() }>(p, index);
         jump_to::<{ Stage::NativeReceive.index() }>(p, index);
+        jump_to::<{ Stage::SendOverV6.index() }>(p, index);
         jump_to::<{ Stage::PolicyCheckV6.index() }>(p, index);
         jump_to::<{ Stage::NativeReceiveV6.index() }>(p, index);
         // SAFETY: `encode` made the code from a stage.
@@ -105,7 +106,7 @@ pub fn run(p: &mut Skb, stage: Stage) -> i32 {
     log::end_tc(p.0, code)
 }
 
-/// Most packets of a host with policy or native routing take one of these stages, and a direct jump is faster.
+/// Most packets of a host with policy, native routing or an IPv6 tunnel take one of these stages, and a direct jump is faster.
 #[inline(always)]
 fn jump_to<const STAGE: u32>(p: &mut Skb, index: u32) {
     if index == STAGE {

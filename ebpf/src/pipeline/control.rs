@@ -41,7 +41,9 @@ pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T)
     let host = t.host().ok_or(DropReason::UnknownInterface)?;
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
     p.pull(icmp::MOST_BYTES);
-    let flow = parse::flow::<W, H>(p, ETH_BYTES)?;
+    let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
+    // VERIFIER: Linux 6.12 links the offset to the header's length, and derives impossible bounds for it.
+    parse::merge_states(p, &mut flow);
     says(p, t, host, &from, flow)
 }
 

@@ -39,6 +39,7 @@ pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T)
     }
     let source_is_own = route::source_of::<W>(t, host, &from, flow.ip.src_be)?;
     fragment::follow(t, from.vni, &mut flow)?;
+    parse::merge_states(p, &mut flow);
     let local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
     let mut route = None;
     if local.is_none() {
