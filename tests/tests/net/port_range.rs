@@ -28,7 +28,7 @@ fn reach(fleet: &Fleet, host: &str, containers: &[String], ports: &[u16]) -> Res
         servers.extend(bind(container, ports.to_vec())?);
     }
     servers.iter().try_for_each(|server| server.set_nonblocking(true))?;
-    let ip = fleet.lab.host(host)?.underlay_ip;
+    let ip = &fleet.lab.host(host)?.underlay_ip;
     let mut silent: BTreeSet<u16> = ports.iter().copied().collect();
     wait_for(&format!("the ports from {} on receive through {host}", ports[0]), LIMIT, || {
         for port in &silent {
