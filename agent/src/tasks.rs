@@ -30,7 +30,7 @@ use crate::orders::{self, session};
 use crate::permits::{self, Permits};
 use crate::reconcile::Reconciler;
 use crate::report::{self, FactGatherer, Seen};
-use crate::runner::{NetlinkEvents, PinEvents, Runner, Schedule};
+use crate::runner::{NetlinkEvents, Next, PinEvents, Runner, Schedule};
 use crate::runtime::{self, Engine};
 use crate::source::{Assignments, stored};
 use crate::upkeep::{dns, floating, heap, kernel, native, network, private_network};
@@ -155,6 +155,8 @@ fn start_dataplane(runner: &mut Runner, agent: &Agent, current: &watch::Sender<N
     // A run scans a sixtieth of the tables. It can fail when the programs change an entry at the same moment.
     let schedule = Schedule::every(SECOND).tolerate(5).monitored();
     runner.task("conntrack cleanup").repeat(kernel::step(&dataplane, kernel::reap_flows), schedule);
+    let check = kernel::step(&dataplane, |kernel| kernel.check_flow_tables().map(|()| Next::Wait));
+    runner.task("conntrack").repeat(check, Schedule::every(2 * SECOND).retry(Backoff::from_millis(10_000, 10_000)));
 
     let listeners = agent.lately.flow_listeners();
     let schedule = Schedule::on(listeners.clone());

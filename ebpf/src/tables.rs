@@ -48,6 +48,15 @@ pub trait Addresses<W: Width> {
     /// `false` if it could not be written.
     #[must_use]
     fn set_vip_flow(&self, key: &FlowKey<W::Addr>, entry: &VipFlow<W::Addr>) -> bool;
+    /// Changes an entry that was just read. The kernel does not add it again if it was deleted in between.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn update_conntrack(&self, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>) {
+        let _ = self.set_conntrack(key, entry);
+    }
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn update_vip_flow(&self, key: &FlowKey<W::Addr>, entry: &VipFlow<W::Addr>) {
+        let _ = self.set_vip_flow(key, entry);
+    }
     /// What the first fragment of this datagram said.
     fn fragment(&self, key: &FragmentKey<W::Addr>) -> Option<Fragment>;
     /// `false` if it could not be written.

@@ -24,6 +24,8 @@ const OBJ_GET_INFO_BY_FD: libc::c_int = 15;
 /// Map types whose entries come and go by the agent's hand: hash, LPM trie, hash of maps. Arrays have a fixed size;
 /// LRU maps and socket storage are written by the programs.
 const KEYED: [u32; 3] = [1, 11, 13];
+/// The hash maps of connection tracking.
+const WRITTEN_BY_PROGRAMS: [&str; 4] = ["CONNTRACK", "ORIGINALS", "VIPFLOWS", "FLOW_SLOTS"];
 /// No map of ours has a larger key.
 const KEY_MAX_BYTES: usize = 64;
 const VALUE_MAX_BYTES: usize = 256;
@@ -35,6 +37,9 @@ pub fn entries(lab: &Lab, host: &str) -> Result<BTreeMap<String, usize>> {
     for pin in std::fs::read_dir(&dir).with_context(|| format!("listing {}", dir.display()))? {
         let path = pin?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if WRITTEN_BY_PROGRAMS.iter().any(|prefix| name.starts_with(prefix)) {
+            continue;
+        }
         if let Some(count) = count(&path).with_context(|| format!("reading map {name}"))? {
             counts.insert(name, count);
         }

@@ -5,6 +5,7 @@ pub(crate) mod batch;
 pub(crate) mod capacity;
 mod decision_log;
 pub(crate) mod entries;
+mod flow_slots;
 mod host_entry;
 pub(crate) mod layout;
 pub(crate) mod mapped;

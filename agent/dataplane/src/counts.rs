@@ -26,7 +26,7 @@ impl Kernel {
         if let Some(refused) = self.balance.refusals.news_of_flows(total, Instant::now()) {
             tracing::warn!(
                 refused,
-                "cannot add entries to the conntrack tables; packets were still forwarded. If this continues, \
+                "cannot add entries to the conntrack tables, so some new connections have failed. If this continues, \
                  raise `--conntrack-max`"
             );
         }

@@ -59,7 +59,7 @@ numbered! {
         RepliesPushed = 11, "replies_pushed";
         /// Conntrack entries created.
         FlowsCreated = 12, "flows_created";
-        /// Conntrack entries that could not be written. The packet was still forwarded.
+        /// Conntrack entries that could not be written. The packet is forwarded, but its replies are not.
         FlowInsertFailed = 13, "flow_insert_failed";
         /// Client ports that were remapped because the backend already had a flow from that port to another frontend
         /// address.

@@ -54,7 +54,7 @@ pub struct Conntrack<A = u32> {
     pub ingress_node_id: u16,
     /// A [`FlowState`] as number.
     pub state: u8,
-    /// [`CONNTRACK_DSR`], [`CONNTRACK_RESET`].
+    /// [`CONNTRACK_DSR`], [`CONNTRACK_RESET`], [`CONNTRACK_UNANSWERED`].
     pub flags: u8,
     /// [`crate::host::Host::ring_generation`] when last confirmed.
     pub generation: u32,
@@ -70,6 +70,8 @@ plain!(Conntrack = 32 / 4, Conntrack<Ip6> = 44 / 4);
 pub const CONNTRACK_DSR: u8 = 1;
 /// The client's last word was a reset. The bit is TCP's own.
 pub const CONNTRACK_RESET: u8 = 4;
+/// Two bits that count the [`tick`]s in which the backend has sent TCP segments since the client's last one, up to 3.
+pub const CONNTRACK_UNANSWERED: u8 = 0x30;
 
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +159,8 @@ pub struct VipFlow<A = u32> {
     pub backend_id: u32,
     /// By the client's packets alone: answers renew nothing.
     pub last_seen_tick: u32,
-    /// A [`FlowState`] as number, as far as the client's packets tell; 0 = established (of a build that did not know).
+    /// A [`FlowState`] as number; 0 = established (of a build that did not know). A backend's FIN or reset changes the reply's
+    /// entry, and the client's next packet copies it.
     pub state: u32,
 }
 plain!(VipFlow = 20 / 4, VipFlow<Ip6> = 32 / 4);
@@ -172,6 +175,13 @@ impl<A> VipFlow<A> {
     #[inline(always)]
     pub const fn is_over(&self, proto: u8, now: u32) -> bool {
         is_expired(proto, self.flow_state(), self.last_seen_tick, now)
+    }
+    /// Whether it expired an hour ago. Replies do not renew it, and a client may receive for long without sending.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub const fn is_removable(&self, proto: u8, now: u32) -> bool {
+        const HOUR_TICKS: u32 = 3353;
+        self.is_over(proto, now.wrapping_sub(HOUR_TICKS))
     }
 }
 

@@ -17,6 +17,7 @@
 //! - [`port_ring`], [`port_rules`], [`own`]: what XDP knows of a published port, its clients and its addresses
 //! - [`handover`]: the owners of connections to a port that another program also serves
 //! - [`flow`]: conntrack entries and per-packet VIP translations
+//! - `flow_table`: the slots from which a full conntrack table chooses what to evict
 //! - [`policy`]: clients' last backends, whom a frontend serves, open connections
 //! - [`clients`]: where those of outside clients are kept
 //! - [`socket`]: what the socket hooks know and remember
@@ -42,6 +43,8 @@ pub mod dns;
 pub mod endpoint;
 pub mod event;
 pub mod flow;
+#[doc(hidden)]
+pub mod flow_table;
 pub mod hash;
 pub mod host;
 pub mod lb;
@@ -64,7 +67,7 @@ pub use lb::{admission, clients, frontend, handover, outcome, own, policy, port_
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 16;
+pub const ABI_VERSION: u32 = 17;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

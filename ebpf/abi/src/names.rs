@@ -56,11 +56,11 @@ pub mod map {
     pub const LOCALS: &str = "LOCALS";
     /// Hash: [`crate::frontend::ServedKey`] -> frontend id (u32).
     pub const SERVED: &str = "SERVED";
-    /// LRU hash: [`crate::flow::FlowKey`] -> [`crate::flow::Conntrack`].
+    /// Hash: [`crate::flow::FlowKey`] -> [`crate::flow::Conntrack`].
     pub const CONNTRACK4: &str = "CONNTRACK4";
-    /// LRU hash: [`crate::flow::FlowKey`] -> [`crate::flow::Original`].
+    /// Hash: [`crate::flow::FlowKey`] -> [`crate::flow::Original`].
     pub const ORIGINALS4: &str = "ORIGINALS4";
-    /// LRU hash: [`crate::flow::FlowKey`] -> [`crate::flow::VipFlow`].
+    /// Hash: [`crate::flow::FlowKey`] -> [`crate::flow::VipFlow`].
     pub const VIPFLOWS4: &str = "VIPFLOWS4";
     /// Hash: [`crate::flow::FlowKey`] of the reply to an outbound flow whose source port is now published -> u32 (1).
     pub const OUTBOUND4: &str = "OUTBOUND4";
@@ -105,6 +105,13 @@ pub mod map {
     pub const CONNTRACK6: &str = "CONNTRACK6";
     pub const ORIGINALS6: &str = "ORIGINALS6";
     pub const VIPFLOWS6: &str = "VIPFLOWS6";
+    /// Hash: `flow_table::chunk_key` -> `flow_table::Chunk`, the keys of the three tables of one address family.
+    pub const FLOW_SLOTS4: &str = "FLOW_SLOTS4";
+    pub const FLOW_SLOTS6: &str = "FLOW_SLOTS6";
+    /// Array: the number of a table -> `flow_table::Usage`.
+    pub const FLOW_USAGE: &str = "FLOW_USAGE";
+    /// Per-CPU array of 1: the state of the search for a slot.
+    pub const FLOW_INSERTION: &str = "FLOW_INSERTION";
     /// Per-CPU, of one: what the programs hand to the kernel by address.
     pub const KEY6: &str = "KEY6";
     pub const ENTRY6: &str = "ENTRY6";
@@ -222,6 +229,10 @@ pub mod map {
         CONNTRACK6,
         ORIGINALS6,
         VIPFLOWS6,
+        FLOW_SLOTS4,
+        FLOW_SLOTS6,
+        FLOW_USAGE,
+        FLOW_INSERTION,
         FRAGMENTS6,
         KEY6,
         ENTRY6,
@@ -257,6 +268,8 @@ pub mod global {
     pub const BPF_LOG: &str = "BPF_LOG";
     /// u32, the size of maps POLICY_CACHE4 and POLICY_CACHE6 less one ([`crate::netpolicy::cache_sets`]).
     pub const POLICY_CACHE_MASK: &str = "POLICY_CACHE_MASK";
+    /// u32, the size of maps CONNTRACK4, ORIGINALS4 and VIPFLOWS4, and of those for IPv6.
+    pub const FLOW_CAPACITY: &str = "FLOW_CAPACITY";
 }
 
 /// Programs.

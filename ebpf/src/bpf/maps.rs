@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::bpf::{lru::remember, names, open, remembered, tell};
+use crate::bpf::{flow_table, names, open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -73,23 +73,14 @@ static LISTS: Array<u32, 131072> = Array::new();
 static RINGS: Array<RingSlot, 1047808, { BPF_F_MMAPABLE as usize }> = Array::new();
 /// (Frontend, node) -> 1 if that node owns a backend of it. Written by the agent.
 #[btf_map]
-static OWNERS: HashMap<OwnerKey, u32, 65536, LAZY> = HashMap::new();
+static OWNERS: HashMap<OwnerKey, u32, 131072, LAZY> = HashMap::new();
 /// (Frontend, place) -> backend of this host. Written by the agent; full: what nobody remembers is not asked for there.
 #[btf_map]
-static LOCALS: HashMap<LocalsKey, u32, 16384, LAZY> = HashMap::new();
+static LOCALS: HashMap<LocalsKey, u32, 65536, LAZY> = HashMap::new();
 /// (Endpoint, port) -> frontend that clients from outside reach there. Written by the agent; full: replies of flows that
 /// nobody remembers leave untranslated.
 #[btf_map]
-static SERVED: HashMap<ServedKey, u32, 16384, LAZY> = HashMap::new();
-/// Reply tuple at the backend -> flow. Written by the programs; full: the least recently used goes.
-#[btf_map]
-static CONNTRACK4: LruHashMap<FlowKey, Conntrack, 65536> = LruHashMap::new();
-/// Client's tuple -> backend of this host. Written by the programs with CONNTRACK4; full: the least recently used goes.
-#[btf_map]
-static ORIGINALS4: LruHashMap<FlowKey, Original, 65536> = LruHashMap::new();
-/// Tuple -> per-packet VIP translation. Written by the programs; full: the least recently used goes.
-#[btf_map]
-static VIPFLOWS4: LruHashMap<FlowKey, VipFlow, 16384> = LruHashMap::new();
+static SERVED: HashMap<ServedKey, u32, 65536, LAZY> = HashMap::new();
 /// Reply tuple of an outbound flow whose source port is now published -> 1. Written by the agent; full: the flow breaks.
 #[btf_map]
 static OUTBOUND4: HashMap<FlowKey, u32, { remuda_abi::frontend::OUTBOUND_MAX }, LAZY> = HashMap::new();
@@ -173,12 +164,11 @@ impl Addresses<V4> for Maps {
     }
     #[inline(always)]
     fn conntrack(&self, key: &FlowKey) -> Option<Conntrack> {
-        // SAFETY: copied at once.
-        unsafe { CONNTRACK4.get(key) }.copied()
+        flow_table::get(key).copied()
     }
     #[inline(always)]
     fn set_conntrack(&self, key: &FlowKey, entry: &Conntrack) -> bool {
-        remember(&CONNTRACK4, key, entry)
+        flow_table::set(key, entry)
     }
     #[inline(always)]
     fn tell(&self, kind: EventKind, key: &FlowKey) {
@@ -186,21 +176,27 @@ impl Addresses<V4> for Maps {
     }
     #[inline(always)]
     fn original(&self, key: &FlowKey) -> Option<Original> {
-        // SAFETY: copied at once.
-        unsafe { ORIGINALS4.get(key) }.copied()
+        flow_table::get(key).copied()
     }
     #[inline(always)]
     fn set_original(&self, key: &FlowKey, entry: &Original) -> bool {
-        remember(&ORIGINALS4, key, entry)
+        flow_table::set(key, entry)
     }
     #[inline(always)]
     fn vip_flow(&self, key: &FlowKey) -> Option<VipFlow> {
-        // SAFETY: copied at once.
-        unsafe { VIPFLOWS4.get(key) }.copied()
+        flow_table::get(key).copied()
     }
     #[inline(always)]
     fn set_vip_flow(&self, key: &FlowKey, entry: &VipFlow) -> bool {
-        remember(&VIPFLOWS4, key, entry)
+        flow_table::set(key, entry)
+    }
+    #[inline(always)]
+    fn update_conntrack(&self, key: &FlowKey, entry: &Conntrack) {
+        flow_table::update(key, entry);
+    }
+    #[inline(always)]
+    fn update_vip_flow(&self, key: &FlowKey, entry: &VipFlow) {
+        flow_table::update(key, entry);
     }
     #[inline(always)]
     fn fragment(&self, key: &FragmentKey) -> Option<Fragment> {

@@ -1,6 +1,7 @@
 //! The IPv6 half of [`crate::bpf::maps`].
 
 use crate::bpf::{
+    flow_table,
     maps::{LAZY, Maps},
     tell,
 };
@@ -26,12 +27,6 @@ use remuda_ebpf::{
 #[btf_map]
 static HOSTS6: HashMap<LocalKey<Ip6>, Route, 16384, LAZY> = HashMap::new();
 /// As their namesakes above, for IPv6.
-#[btf_map]
-static CONNTRACK6: LruHashMap<FlowKey<Ip6>, Conntrack<Ip6>, 8192> = LruHashMap::new();
-#[btf_map]
-static ORIGINALS6: LruHashMap<FlowKey<Ip6>, Original<Ip6>, 8192> = LruHashMap::new();
-#[btf_map]
-static VIPFLOWS6: LruHashMap<FlowKey<Ip6>, VipFlow<Ip6>, 2048> = LruHashMap::new();
 #[btf_map]
 static FRAGMENTS6: LruHashMap<FragmentKey<Ip6>, Fragment, 1024> = LruHashMap::new();
 #[btf_map]
@@ -59,31 +54,39 @@ impl Addresses<V6> for Maps {
     }
     #[inline(always)]
     fn conntrack(&self, key: &FlowKey<Ip6>) -> Option<Conntrack<Ip6>> {
-        // SAFETY: copied at once.
-        unsafe { CONNTRACK6.get(passing(key)?) }.copied()
+        flow_table::get(passing(key)?).copied()
     }
-    /// Always by a new element, unlike IPv4's ([`remember`](crate::bpf::lru::remember)): with that Linux 6.1 verifies more than its million steps.
     #[inline(always)]
     fn set_conntrack(&self, key: &FlowKey<Ip6>, entry: &Conntrack<Ip6>) -> bool {
-        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| CONNTRACK6.insert(k, e, 0).is_ok())
+        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| flow_table::set(k, e))
     }
     #[inline(always)]
     fn original(&self, key: &FlowKey<Ip6>) -> Option<Original<Ip6>> {
-        // SAFETY: copied at once.
-        unsafe { ORIGINALS6.get(passing(key)?) }.copied()
+        flow_table::get(passing(key)?).copied()
     }
     #[inline(always)]
     fn set_original(&self, key: &FlowKey<Ip6>, entry: &Original<Ip6>) -> bool {
-        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| ORIGINALS6.insert(k, e, 0).is_ok())
+        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| flow_table::set(k, e))
     }
     #[inline(always)]
     fn vip_flow(&self, key: &FlowKey<Ip6>) -> Option<VipFlow<Ip6>> {
-        // SAFETY: copied at once.
-        unsafe { VIPFLOWS6.get(passing(key)?) }.copied()
+        flow_table::get(passing(key)?).copied()
     }
     #[inline(always)]
     fn set_vip_flow(&self, key: &FlowKey<Ip6>, entry: &VipFlow<Ip6>) -> bool {
-        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| VIPFLOWS6.insert(k, e, 0).is_ok())
+        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| flow_table::set(k, e))
+    }
+    #[inline(always)]
+    fn update_conntrack(&self, key: &FlowKey<Ip6>, entry: &Conntrack<Ip6>) {
+        if let Some((key, entry)) = passing(key).zip(passing_value(entry)) {
+            flow_table::update(key, entry);
+        }
+    }
+    #[inline(always)]
+    fn update_vip_flow(&self, key: &FlowKey<Ip6>, entry: &VipFlow<Ip6>) {
+        if let Some((key, entry)) = passing(key).zip(passing_value(entry)) {
+            flow_table::update(key, entry);
+        }
     }
     #[inline(always)]
     fn fragment(&self, key: &FragmentKey<Ip6>) -> Option<Fragment> {

@@ -3,6 +3,7 @@
 pub mod connections;
 pub mod failed;
 pub mod fib;
+pub mod flow_table;
 pub mod handover;
 pub mod handshakes;
 pub mod log;

@@ -179,7 +179,7 @@ impl<const MORE: usize> Place<MORE> {
 
 /// Compare-and-swap. `word` must be an aligned word of a live map value.
 #[inline(always)]
-unsafe fn replace(word: *mut u64, old: u64, new: u64) -> bool {
+pub unsafe fn replace(word: *mut u64, old: u64, new: u64) -> bool {
     let found: u64;
     // VERIFIER: `core` has no compare-and-swap for this target. The instruction needs Linux 5.12, or 5.18 on arm64.
     // SAFETY: the caller's promise.

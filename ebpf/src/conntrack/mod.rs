@@ -7,6 +7,8 @@
 
 pub mod admission;
 pub mod client;
+#[doc(hidden)]
+pub mod eviction;
 pub(crate) mod fragment;
 mod outcome;
 pub mod place;
@@ -23,7 +25,7 @@ use crate::{
         sockets::can_be_asked,
     },
     packet::{
-        TCP_ACK, TCP_SYN,
+        TCP_ACK, TCP_FIN, TCP_RST, TCP_SYN,
         hook::Hook,
         parse::{Flow, Segment},
         width::Width,
@@ -169,7 +171,9 @@ pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Loo
     if is_kept {
         t.count(Counter::UnknownFlowKept);
     }
-    let state = if is_kept { FlowState::Kept } else { FlowState::New };
+    // A reply to the last segment of a connection must not make it an open one.
+    let kept = if client.segment.flags & (TCP_FIN | TCP_RST) == 0 { FlowState::Kept } else { FlowState::Closed };
+    let state = if is_kept { kept } else { FlowState::New };
     let key = key_at(host, flow, owner, place.port_be);
     create(t, host, &key, flow, client, state, now);
     t.flow_began(client.traffic);
@@ -367,7 +371,9 @@ fn create<W: Width, T: TablesOf<W>>(
     };
     let written = Addresses::<W>::set_conntrack(t, key, &entry);
     t.count(if written { Counter::FlowsCreated } else { Counter::FlowInsertFailed });
-    index::<W, T>(t, key, &entry);
+    if written {
+        index::<W, T>(t, key, &entry);
+    }
 }
 
 /// Writes only when there is news: another second, ingress or state.
@@ -409,7 +415,7 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
             last_seen_tick: now,
             ..*entry
         };
-        write::<W, T>(t, key, &entry);
+        Addresses::<W>::update_conntrack(t, key, &entry);
         index::<W, T>(t, key, &entry);
     }
 }
@@ -428,16 +434,10 @@ pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Co
     let is_syn_ack = segment.flags & (TCP_SYN | TCP_ACK) == TCP_SYN | TCP_ACK;
     let syn_ack = if is_syn_ack { state::syn_ack(segment) } else { entry.syn_ack };
     if state != entry.state || syn_ack != entry.syn_ack || now != entry.last_seen_tick {
-        write::<W, T>(t, key, &Conntrack { state, syn_ack, last_seen_tick: now, ..*entry });
+        let flags = state::flags_after_reply(entry, key.proto, now);
+        Addresses::<W>::update_conntrack(t, key, &Conntrack { state, flags, syn_ack, last_seen_tick: now, ..*entry });
         if syn_ack != entry.syn_ack {
             outcome::note::<W, T>(t, key, Outcome::Accepted);
         }
-    }
-}
-
-#[cfg_attr(target_arch = "bpf", inline(always))]
-fn write<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Conntrack<W::Addr>) {
-    if !Addresses::<W>::set_conntrack(t, key, entry) {
-        t.count(Counter::FlowInsertFailed);
     }
 }

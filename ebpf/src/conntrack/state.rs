@@ -4,7 +4,7 @@ use crate::packet::{parse::Segment, *};
 use remuda_abi::{
     addr::PROTO_TCP,
     flow::{
-        Conntrack,
+        CONNTRACK_UNANSWERED, Conntrack,
         FlowState::{self, *},
     },
     traffic::Failure,
@@ -27,10 +27,11 @@ pub fn after_original<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment
     let state = if is(state, New) && acknowledges(entry, segment) { Established as u8 } else { state };
     if segment.flags & TCP_FIN == 0 {
         state
-    } else if is(state, BackendDone) || is(state, Closed) {
-        Closed as u8
-    } else {
+    } else if is(state, Established) || is(state, ClientDone) {
         ClientDone as u8
+    } else {
+        // Also without a handshake, or a forged SYN and FIN would make an entry that is never evicted.
+        Closed as u8
     }
 }
 
@@ -56,6 +57,14 @@ pub fn after_reply<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -
     } else {
         BackendDone as u8
     }
+}
+
+/// Counts a reply in [`CONNTRACK_UNANSWERED`] if it is the first packet of this tick. The client's next packet resets it.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn flags_after_reply<A: Copy>(entry: &Conntrack<A>, proto: u8, now: u32) -> u8 {
+    const ONE: u8 = 1 << CONNTRACK_UNANSWERED.trailing_zeros();
+    let can_count = entry.flags & CONNTRACK_UNANSWERED != CONNTRACK_UNANSWERED;
+    if can_count & (proto == PROTO_TCP) & (now != entry.last_seen_tick) { entry.flags + ONE } else { entry.flags }
 }
 
 /// Does the backend's side end with this what the client had just begun, or still wanted? After either's FIN a reset is a
@@ -102,6 +111,24 @@ pub fn of_client(state: u32, proto: u8, flags: u8) -> u32 {
         Established
     };
     next as u32
+}
+
+/// The state of a connection to a VIP after a FIN or a reset from its backend.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn after_vip_backend_ends(state: u32, flags: u8) -> u32 {
+    let is_closed = (flags & TCP_RST != 0) | (state == ClientDone as u32) | (state == Closed as u32);
+    if is_closed { Closed as u32 } else { BackendDone as u32 }
+}
+
+/// Combines the result of [`of_client`] with the state in the reply's entry. Only a SYN undoes what the backend has closed.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn with_vip_backend(state: u32, of_reply: u32) -> u32 {
+    let has_ended = (of_reply == BackendDone as u32) | (of_reply == Closed as u32);
+    match state {
+        _ if !has_ended | (state == New as u32) => state,
+        _ if state == Established as u32 => of_reply,
+        _ => Closed as u32,
+    }
 }
 
 /// Is it the answer to the SYN-ACK this backend sent?

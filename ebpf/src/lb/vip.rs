@@ -12,7 +12,7 @@ use crate::{
     },
     lb::policy::{self, Dialler},
     packet::{
-        Packet, TCP_SYN, Tcp,
+        Packet, TCP_FIN, TCP_RST, TCP_SYN, Tcp,
         hook::Hook,
         nat::{self, Tuple},
         parse::{self, Flow},
@@ -136,17 +136,42 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     // A translated SYN would have reopened the entry, so this handshake is a direct connection that reuses the ports.
     // The entry then maps the tuple to itself.
     let has_ended = (entry.state == FlowState::ClientDone as u32) | (entry.state == FlowState::Closed as u32);
-    if has_ended && is_syn(p, flow)? {
-        (entry.ip_be, entry.port_be, entry.client_port_be) = (flow.ip.src_be, flow.src_port_be(), flow.dst_port_be());
-        if !Addresses::<W>::set_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry) {
-            t.count(Counter::FlowInsertFailed);
+    let flags = tcp_flags(p, flow)?;
+    let is_direct = has_ended & (flags & TCP_SYN != 0);
+    if is_direct | (flags & (TCP_FIN | TCP_RST) != 0) {
+        if is_direct {
+            (entry.ip_be, entry.port_be) = (flow.ip.src_be, flow.src_port_be());
+            entry.client_port_be = flow.dst_port_be();
+        } else {
+            entry.state = state::after_vip_backend_ends(entry.state, flags);
         }
-        return Ok(());
+        Addresses::<W>::update_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry);
+        if is_direct {
+            return Ok(());
+        }
     }
     let new = reply_tuple(host, flow, &entry);
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::VipReplies);
     Ok(())
+}
+
+/// [`shown`] for the reply of an endpoint that is its own client. It also records how the backend ends the connection.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn hairpin_reply<W: Width, H: Hook, T: TablesOf<W>>(
+    p: &H,
+    t: &T,
+    host: &Host,
+    endpoint_id: u32,
+    flow: &Flow<W>,
+) -> Option<Tuple<W>> {
+    let mut entry = reply_entry(t, host, endpoint_id, flow)?;
+    let flags = tcp_flags(p, flow).unwrap_or(0);
+    if flags & (TCP_FIN | TCP_RST) != 0 {
+        entry.state = state::after_vip_backend_ends(entry.state, flags);
+        Addresses::<W>::update_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry);
+    }
+    Some(reply_tuple(host, flow, &entry))
 }
 
 /// If a datagram goes directly to a backend with the ports of an earlier translated flow,
@@ -168,19 +193,17 @@ pub(crate) fn reclaim<W: Width, T: TablesOf<W>>(t: &T, from: &Endpoint, flow: &F
         && (entry.ip_be != key.src_be || entry.port_be != port_be)
     {
         let direct = VipFlow { ip_be: key.src_be, port_be, client_port_be: own_port_be, ..entry };
-        if !Addresses::<W>::set_vip_flow(t, &key, &direct) {
-            t.count(Counter::FlowInsertFailed);
-        }
+        Addresses::<W>::update_vip_flow(t, &key, &direct);
     }
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn is_syn<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<bool, DropReason> {
+fn tcp_flags<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<u8, DropReason> {
     if flow.ip.proto != PROTO_TCP || flow.ip.is_later_fragment {
-        return Ok(false);
+        return Ok(0);
     }
     // VERIFIER: Linux 6.12 loses the bounds of the offset when it is loaded from the stack here.
-    Ok(p.at::<Tcp>(black_box(flow.l4) & parse::OFFSET_MASK)?.flags & TCP_SYN != 0)
+    Ok(p.at::<Tcp>(black_box(flow.l4) & parse::OFFSET_MASK)?.flags)
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]
@@ -276,8 +299,12 @@ fn remember<W: Width, T: TablesOf<W>>(
 ) {
     let now = t.tick();
     let reply = reply_key::<W>(host, key, to);
-    let is_shown = Addresses::<W>::vip_flow(t, &reply).is_some_and(|e| shows::<W>(&e, key));
-    if is_shown && to.last_seen_tick == now && to.state == state {
+    // VERIFIER: a number, because LLVM would compare the unwritten contents of a `None`.
+    const MISSING: u32 = u32::MAX;
+    let of_reply =
+        Addresses::<W>::vip_flow(t, &reply).map_or(MISSING, |e| if shows::<W>(&e, key) { e.state } else { MISSING });
+    let state = state::with_vip_backend(state, of_reply);
+    if of_reply == state && to.last_seen_tick == now && to.state == state {
         return;
     }
     let shown = VipFlow {

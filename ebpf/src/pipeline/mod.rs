@@ -196,7 +196,7 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
                 }
             }
             if flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE) {
-                if let Some(new) = vip::shown(t, host, from.id, flow) {
+                if let Some(new) = vip::hairpin_reply(p, t, host, from.id, flow) {
                     return to_itself(p, t, from, flow, &new);
                 }
             } else if let Some(frontend) = lb::dialled(t, host, from.vni, flow, route, from.flags & ENDPOINT_HOST != 0)

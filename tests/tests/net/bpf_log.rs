@@ -79,15 +79,14 @@ fn the_log_shows_the_hook_verdict_and_addresses_of_each_decision() -> Result<()>
 enum Reloaded {
     All,
     Nothing,
-    ConntrackUsers,
 }
 
-/// Whether the log is on, and `--conntrack-max`. Both sizes give the policy cache the same mask.
+/// Whether the log is on, and `--conntrack-max`.
 const RESTARTS: [(bool, &str, Reloaded); 5] = [
     (true, "16384", Reloaded::All),
     (true, "16384", Reloaded::Nothing),
     (false, "16384", Reloaded::All),
-    (false, "20000", Reloaded::ConntrackUsers),
+    (false, "20000", Reloaded::All),
     (true, "20000", Reloaded::All),
 ];
 
@@ -117,7 +116,6 @@ fn a_restart_turns_the_log_on_and_off_and_traffic_continues() -> Result<()> {
         let is_expected = match reloaded {
             Reloaded::All => !now.keys().any(|name| is_reused(name)),
             Reloaded::Nothing => now == before,
-            Reloaded::ConntrackUsers => !is_reused(program::UPLINK_INGRESS) && is_reused(program::SOCK_RELEASE),
         };
         ensure!(is_expected, "round {round}: the programs were {before:?} and are {now:?}");
         assert_eq!(now.contains_key(program::LOG_TC), is_on);

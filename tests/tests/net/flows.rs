@@ -110,7 +110,9 @@ fn a_flow_that_has_ended_is_not_shown_though_its_entry_is_still_there() -> Resul
     let argv = [host.argv[0].as_str(), "flows", "--local", "--data-dir", &data_dir, "-o", "json"];
     let shown = || Ok::<serde_json::Value, anyhow::Error>(serde_json::from_str(&fleet.lab.output("h1", &argv)?)?);
     let flows = shown()?;
-    ensure!(flows[0]["kind"] == "vip" && flows[0]["state"] == "client-done", "{flows}");
+    // The state depends on whether the backend's FIN has passed yet.
+    let has_ended = flows[0]["state"] == "client-done" || flows[0]["state"] == "closed";
+    ensure!(flows[0]["kind"] == "vip" && has_ended, "{flows}");
     let maps = host.bpf_dir.join(PIN_MAPS);
     let at = offset_of!(VipFlow, last_seen_tick);
     let pin = maps.join(map::VIPFLOWS4);
@@ -168,6 +170,9 @@ fn there_is_room_for_ipv6_flows_as_soon_as_the_fleet_has_a_prefix_and_none_befor
     pair.prefix6 = prefix6;
     pair.up()?;
     assert_eq!(room(&pair)?, [4096; 4]);
+    let table = MapInfo::from_pin(pair.pins(2).join(PIN_MAPS).join(map::CONNTRACK6))?.id();
+    let egress = aya::programs::ProgramInfo::from_pin(pair.pins(2).join("progs/uplink_egress_l3"))?;
+    ensure!(egress.map_ids()?.is_some_and(|ids| ids.contains(&table)), "it still reads the table of one entry");
     // The programs and the agent mean these maps.
     let echo = |n| Echo::start(&pair.container(2, n), &format!("c{n}"), format!("[::]:{PORT}").parse()?);
     let _servers = [echo(1)?, echo(2)?];

@@ -12,6 +12,7 @@ mod flows;
 mod forwarded;
 mod health;
 mod hosts;
+mod idle_connections;
 mod ipv6;
 mod kernel;
 mod layout;

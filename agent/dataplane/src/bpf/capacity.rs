@@ -13,7 +13,7 @@ use crate::error::{Attempt, KernelError};
 
 /// Maps with an element per flow, or two. An entry and its index live and die together, so they are of one size.
 pub(crate) const FLOW_MAPS: [&str; 3] = [map::CONNTRACK4, map::ORIGINALS4, map::VIPFLOWS4];
-/// ... of IPv6: of [`IDLE`] size until the fleet has a prefix, for their room is taken when they are made.
+/// ... of IPv6: of [`IDLE`] size until the fleet has a prefix, because their buckets are allocated at once.
 pub(crate) const FLOW_MAPS6: [&str; 3] = [map::CONNTRACK6, map::ORIGINALS6, map::VIPFLOWS6];
 pub(crate) const IDLE: u32 = 1;
 

@@ -82,7 +82,9 @@ pub(crate) enum Fate {
 }
 
 pub(crate) fn fate(found: Layout, wanted: Layout) -> Fate {
-    let is_same_key = (found.kind, found.key_bytes) == (wanted.kind, wanted.key_bytes);
+    // The conntrack tables were LRU maps before ABI 17.
+    let is_same_kind = found.kind == wanted.kind || (found.kind, wanted.kind) == (MapType::LruHash, MapType::Hash);
+    let is_same_key = is_same_kind && found.key_bytes == wanted.key_bytes;
     match wanted.kind {
         _ if found == wanted => Fate::Kept,
         MapType::Hash | MapType::LruHash | MapType::LpmTrie | MapType::Array if is_same_key => Fate::Copied,
@@ -177,7 +179,8 @@ mod tests {
         }
         assert_eq!(fate(FLOWS, Layout { key_bytes: 40, ..FLOWS }), Fate::Emptied, "sockets prove flows");
         assert_eq!(fate(HOSTS, Layout { key_bytes: 40, ..HOSTS }), Fate::Refused);
-        assert_eq!(fate(FLOWS, HOSTS), Fate::Refused, "another kind");
+        assert_eq!(fate(FLOWS, HOSTS), Fate::Copied, "the conntrack tables of ABI 16");
+        assert_eq!(fate(Layout { kind: MapType::Array, ..HOSTS }, HOSTS), Fate::Refused, "another kind");
         let counters = Layout { kind: MapType::PerCpuArray, ..FLOWS };
         assert_eq!(fate(counters, Layout { entries: 4096, ..counters }), Fate::Emptied, "counters begin anew");
     }

@@ -6,6 +6,7 @@ use remuda_abi::addr::Ip6;
 use remuda_abi::clients::ClientSet;
 use remuda_abi::endpoint::{Endpoint, Local, LocalKey};
 use remuda_abi::flow::{Conntrack, FlowKey, Original, VipFlow};
+use remuda_abi::flow_table::Usage;
 use remuda_abi::frontend::{Backend, Frontend, FrontendKey, LocalsKey, OwnerKey, ServedKey};
 use remuda_abi::host::Host;
 use remuda_abi::names::map;
@@ -54,6 +55,7 @@ pub(crate) struct Maps {
     pub(crate) conntrack6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<Conntrack<Ip6>>>,
     pub(crate) originals6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<Original<Ip6>>>,
     pub(crate) vipflows6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<VipFlow<Ip6>>>,
+    pub(crate) flow_usage: Array<MapData, Raw<Usage>>,
     pub(crate) hosts6: HashMap<MapData, Raw<LocalKey<Ip6>>, Raw<Route>>,
     pub(crate) affinity: HashMap<MapData, Raw<AffinityKey>, Raw<Affinity>>,
     pub(crate) clients: Array<MapData, Raw<ClientSet>>,
@@ -101,6 +103,7 @@ impl Maps {
             conntrack6: open(ebpf, map::CONNTRACK6)?,
             originals6: open(ebpf, map::ORIGINALS6)?,
             vipflows6: open(ebpf, map::VIPFLOWS6)?,
+            flow_usage: open(ebpf, map::FLOW_USAGE)?,
             hosts6: open(ebpf, map::HOSTS6)?,
             affinity: open(ebpf, map::AFFINITY)?,
             clients: open(ebpf, map::CLIENTS)?,

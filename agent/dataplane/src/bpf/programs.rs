@@ -25,6 +25,7 @@ use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcError
 use aya::programs::{LinkOrder, Program, ProgramError, SchedClassifier, TcAttachType, tc};
 use aya::{Ebpf, EbpfLoader};
 use aya_obj::Object;
+use remuda_abi::flow_table::chunks;
 use remuda_abi::names::{global, map, program};
 use remuda_abi::netpolicy::cache_sets;
 use remuda_abi::stage::Stage;
@@ -51,6 +52,7 @@ const FILTER_HANDLE: TcHandle = TcHandle::new(0, 1);
 pub(crate) struct Programs {
     ebpf: Ebpf,
     inventory: Inventory,
+    globals: [(&'static str, u32); 4],
     /// Map STAGES: filled after loading, before any program that hands on to them is attached.
     stages: ProgramArray<MapData>,
     pins: Pins,
@@ -90,6 +92,7 @@ impl Programs {
         drop(parsed);
         let globals = [
             (global::POLICY_CACHE_MASK, cache_sets(flows) - 1),
+            (global::FLOW_CAPACITY, flows),
             (global::XDP_LOCAL_ONLY, u32::from(is_xdp_local_only)),
             (global::BPF_LOG, u32::from(has_log)),
         ];
@@ -111,6 +114,8 @@ impl Programs {
         let has_v6 = has_pinned_ipv6(pins);
         FLOW_MAPS.iter().for_each(|name| resize(name, flows));
         FLOW_MAPS6.iter().for_each(|name| resize(name, if has_v6 { flows } else { capacity::IDLE }));
+        resize(map::FLOW_SLOTS4, chunks(flows));
+        resize(map::FLOW_SLOTS6, if has_v6 { chunks(flows) } else { capacity::IDLE });
         let has_policy = netpolicy::is_enforced(pins);
         for (is_v6, is_used) in [(false, has_policy), (true, has_policy && has_v6)] {
             for (name, entries) in netpolicy::flow_maps(is_v6, flows) {
@@ -126,6 +131,7 @@ impl Programs {
         let mut programs = Programs {
             ebpf,
             inventory,
+            globals,
             stages,
             pins: pins.clone(),
             pinned: Pinned::none(pins),
@@ -137,7 +143,7 @@ impl Programs {
             _log: None,
         };
         programs.load_required(has_log)?;
-        takeover.copy();
+        takeover.copy(&layouts);
         programs.activate(has_log)?;
         Ok((programs, maps, takeover))
     }
@@ -150,7 +156,7 @@ impl Programs {
         self.adopt_wireguard()?;
         self.adopt_handshakes()?;
         self.adopt_native()?;
-        self.renew_links()?;
+        self.renew_links_of(|_| true)?;
         if !has_log {
             decision_log::unload_programs(&mut self.ebpf)?;
         }
@@ -195,11 +201,14 @@ impl Programs {
             return Ok(());
         }
         capacity::make_room6(maps, &self.pins, &mut self.pinned, self.flows)?;
+        self.allocate(map::FLOW_SLOTS6, chunks(self.flows))?;
         let is_new = |stage: Stage| stage.is_v6() && stage.is_needed(true, false);
         for stage in Stage::ALL.into_iter().filter(|stage| is_new(*stage)) {
             self.load_program(stage.program())?;
         }
         self.put_stages(is_new)?;
+        // It is the only other program that reads an IPv6 table.
+        self.reload_program(program::UPLINK_EGRESS_L3)?;
         self.has_v6 = true;
         self.extend_native()?;
         give_back_memory();
@@ -220,12 +229,15 @@ impl Programs {
     }
 
     /// Puts this agent's programs into the links of the agent before it; drops links whose device is gone.
-    fn renew_links(&mut self) -> Result<(), KernelError> {
+    fn renew_links_of(&mut self, is_wanted: impl Fn(&str) -> bool) -> Result<(), KernelError> {
         let dir = self.pins.links();
         for entry in fs::read_dir(&dir).attempt(|| format!("list {}", dir.display()))? {
             let entry = entry.attempt(|| format!("list {}", dir.display()))?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let program = name.split('@').next().unwrap_or_default();
+            if !is_wanted(program) {
+                continue;
+            }
             if self.ebpf.program(program).is_none() || !self.renew_or_lose(&entry.path(), program)? {
                 remove_if_there(&entry.path())?;
             }

@@ -10,10 +10,12 @@ use std::io;
 
 use aya::EbpfLoader;
 use aya::maps::MapType;
+use remuda_abi::names::map;
 
+use super::capacity::{FLOW_MAPS, FLOW_MAPS6};
 use super::layout::{Fate, Layout, Layouts, fate, fit};
 use super::pins::{Pins, remove_if_there};
-use super::trial;
+use super::{flow_slots, trial};
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
 
@@ -57,17 +59,25 @@ impl Takeover {
     }
 
     /// Gives the new maps what the old ones hold: to be called right before the programs are replaced.
-    pub(crate) fn copy(&self) {
+    pub(crate) fn copy(&self, layouts: &Layouts) {
+        let is_rebuilt = |change: &Change| [map::FLOW_SLOTS4, map::FLOW_SLOTS6].contains(&change.name);
         self.changes
             .iter()
-            .filter(|change| fate(change.found, change.wanted) == Fate::Copied)
+            .filter(|change| fate(change.found, change.wanted) == Fate::Copied && !is_rebuilt(change))
             .for_each(|c| self.tell(c, 0));
+        let is_migrated = |name: &str| self.changes.iter().any(|change| change.name == name);
+        let pin = |name: &str| if is_migrated(name) { self.pins.next_map(name) } else { self.pins.map(name) };
+        if let Err(error) = flow_slots::rebuild(layouts, is_migrated, pin) {
+            tracing::warn!(%error, "cannot index the migrated conntrack entries; they stay until they expire");
+        }
     }
 
     /// Adds flows that began in the old maps until their programs were replaced, and lets the old maps go.
     pub(crate) fn finish(self) -> Result<(), KernelError> {
         let is_of_flows = |change: &&Change| {
-            change.wanted.kind == MapType::LruHash && fate(change.found, change.wanted) == Fate::Copied
+            let is_conntrack = FLOW_MAPS.contains(&change.name) || FLOW_MAPS6.contains(&change.name);
+            (is_conntrack || change.wanted.kind == MapType::LruHash)
+                && fate(change.found, change.wanted) == Fate::Copied
         };
         self.changes.iter().filter(is_of_flows).for_each(|change| self.tell(change, BPF_NOEXIST));
         for Change { name, .. } in &self.changes {

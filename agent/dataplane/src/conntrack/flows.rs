@@ -76,7 +76,7 @@ where
 {
     let what = || "reopen a conntrack table";
     let descriptor = table.map().fd().as_fd().try_clone_to_owned().attempt(what)?;
-    Map::LruHashMap(MapData::from_fd(descriptor).attempt(what)?).try_into().attempt(what)
+    Map::HashMap(MapData::from_fd(descriptor).attempt(what)?).try_into().attempt(what)
 }
 
 /// One width's map of flows.

@@ -3,5 +3,6 @@
 
 mod datagrams;
 pub(crate) mod flows;
+mod full;
 pub(crate) mod netfilter;
 pub(crate) mod reap;

@@ -8,6 +8,7 @@ mod chance6;
 mod crowd;
 mod datagram;
 mod dedicated;
+mod eviction;
 mod guarded;
 mod place;
 mod policy;

@@ -9,9 +9,9 @@ use aya::maps::{Map, MapData};
 use aya::programs::{
     BtfTracePoint, CgroupSock, CgroupSockAddr, Program, ProgramError, ProgramInfo, SchedClassifier, SockOps, Xdp,
 };
-use aya::{Btf, Ebpf};
+use aya::{Btf, Ebpf, EbpfLoader};
 use aya_obj::{Object, ProgramSection};
-use remuda_abi::names::program;
+use remuda_abi::names::{map, program};
 
 use super::Programs;
 use super::fingerprint::{Build, MapIds};
@@ -78,6 +78,23 @@ impl Programs {
         self.pinned.add(&self.pins.program(name));
         self.inventory.ready.insert(name.to_owned(), origin);
         Ok(())
+    }
+
+    /// Loads a program again after one of its maps was replaced, and puts it into its links.
+    pub(super) fn reload_program(&mut self, name: &str) -> Result<(), KernelError> {
+        let mut loader = EbpfLoader::new();
+        for (global, value) in &self.globals {
+            loader.override_global(global, value, true);
+        }
+        for map in map::ALL {
+            loader.map_pin_path(map, self.pins.map(map));
+        }
+        // A reused program has no instructions, so they come from the object. Its maps stay open until they are loaded.
+        let mut fresh = loader.load(&remuda_ebpf_object::decompress()).attempt(|| format!("reload program {name}"))?;
+        std::mem::swap(self.program(name)?, super::find(&mut fresh, name)?);
+        self.inventory.ready.remove(name);
+        self.load_program(name)?;
+        self.renew_links_of(|program| program == name)
     }
 
     pub(super) fn is_loaded(&self, name: &str) -> bool {

@@ -1,0 +1,373 @@
+//! The conntrack tables: hash maps that allocate on demand, and that evict by [`Worth`] when they are full.
+//!
+//! A new entry needs a [slot](remuda_abi::flow_table). While the table has room, it takes a free slot or adds one. After
+//! that it samples slots until it may evict the least valuable entry that it has seen. None of this needs the agent.
+//!
+//! Slots have no lock. If two CPUs take the same one, an entry has no slot, and stays until the agent deletes it.
+
+use crate::bpf::{
+    maps::{LAZY, Maps},
+    policy_cache::replace,
+};
+use aya_ebpf::{
+    btf_maps::{Array, HashMap, PerCpuArray},
+    macros::btf_map,
+};
+use remuda_abi::{
+    addr::{HAIRPIN_IP_BE, Ip6},
+    flow::{Conntrack, FlowKey, KEY_REPLY, Original, VipFlow},
+    flow_table::*,
+};
+use remuda_ebpf::{
+    conntrack::eviction::{PROBES_MAX, Worth, is_barred},
+    ipv6::V6,
+    tables::Tables,
+    width::{V4, Width},
+};
+
+/// While a table has room, a new entry looks at so many slots before it adds one.
+const REUSE_PROBES: u32 = 2;
+/// The limit for a port that has found no slot within this tick, so that a flood at a full table costs little.
+const PROBES_WHILE_FULL: u32 = 16;
+
+const CAPACITY: usize = DEFAULT_CAPACITY as usize;
+const CHUNKS: usize = chunks(DEFAULT_CAPACITY) as usize;
+
+/// [`remuda_abi::names::global::FLOW_CAPACITY`].
+#[unsafe(no_mangle)]
+static FLOW_CAPACITY: aya_ebpf::Global<u32> = aya_ebpf::Global::new(DEFAULT_CAPACITY);
+
+/// Reply tuple at the backend -> flow.
+#[btf_map]
+static CONNTRACK4: Flows<V4, Conntrack> = HashMap::new();
+#[btf_map]
+static CONNTRACK6: Flows<V6, Conntrack<Ip6>> = HashMap::new();
+/// Client's tuple -> backend of this host.
+#[btf_map]
+static ORIGINALS4: Flows<V4, Original> = HashMap::new();
+#[btf_map]
+static ORIGINALS6: Flows<V6, Original<Ip6>> = HashMap::new();
+/// Tuple -> per-packet VIP translation.
+#[btf_map]
+static VIPFLOWS4: Flows<V4, VipFlow> = HashMap::new();
+#[btf_map]
+static VIPFLOWS6: Flows<V6, VipFlow<Ip6>> = HashMap::new();
+#[btf_map]
+static FLOW_SLOTS4: Slots<V4> = HashMap::new();
+#[btf_map]
+static FLOW_SLOTS6: Slots<V6> = HashMap::new();
+#[btf_map]
+static FLOW_USAGE: Array<Usage, { TABLES as usize }> = Array::new();
+#[btf_map]
+static FLOW_INSERTION: PerCpuArray<Insertion, 1> = PerCpuArray::new();
+
+type Key<W> = FlowKey<<W as Width>::Addr>;
+type Flows<W, V> = HashMap<Key<W>, V, CAPACITY, LAZY>;
+type Slots<W> = HashMap<u32, Chunk<<W as Width>::Addr>, CHUNKS, LAZY>;
+
+/// The state of one insertion. Its keys and its value have room for those of any table.
+///
+/// VERIFIER: the callers leave 64 bytes of stack. And the verifier knows nothing about a map's contents, so it checks a
+/// step once instead of once for each state.
+#[repr(C)]
+struct Insertion {
+    key: FlowKey<Ip6>,
+    value: Conntrack<Ip6>,
+    /// The key of the entry that decides what an examined one is worth.
+    related: FlowKey<Ip6>,
+    owner: u32,
+    now: u32,
+    probes: u32,
+    slot: u32,
+    best_slot: u32,
+    best: Worth,
+    /// Not 0 if the map has rejected the entry although it had a slot, so a free slot is of no use.
+    must_evict: u32,
+    /// Never written.
+    empty: Chunk<Ip6>,
+}
+
+#[inline(always)]
+fn insertion() -> Option<&'static mut Insertion> {
+    // SAFETY: this CPU's cell. Only tc programs use it, they do not nest, and no caller keeps it across a call.
+    FLOW_INSERTION.get_ptr_mut(0).map(|cell| unsafe { &mut *cell })
+}
+
+/// A field of [`Insertion`] as the type that one table has.
+#[inline(always)]
+fn narrow<Wide, Narrow>(field: &mut Wide) -> &mut Narrow {
+    const { assert!(size_of::<Narrow>() <= size_of::<Wide>() && align_of::<Narrow>() <= align_of::<Wide>()) };
+    // SAFETY: it fits, and both types consist of integers.
+    unsafe { &mut *core::ptr::from_mut(field).cast() }
+}
+
+/// VERIFIER: an assignment would call `memcpy` or spill the words, and either needs more stack.
+#[inline(always)]
+fn copy<T: Copy>(to: &mut T, from: &T) {
+    const { assert!(align_of::<T>() == 4) };
+    let (to, from) = (core::ptr::from_mut(to).cast::<u32>(), core::ptr::from_ref(from).cast::<u32>());
+    for word in 0..size_of::<T>() / 4 {
+        // SAFETY: aligned words of two values that have no padding.
+        unsafe { to.add(word).write_volatile(from.add(word).read()) };
+    }
+}
+
+/// The value of one table, which stands for that table.
+pub trait Entry: Copy + 'static {
+    type Width: Width;
+    const TABLE: u32;
+    fn map() -> &'static Flows<Self::Width, Self>;
+    fn slots() -> &'static Slots<Self::Width>;
+    /// Calls [`insert`] as a global function.
+    fn insert() -> i32;
+    /// Whose share of the table the entry uses.
+    fn owner(&self, key: &Key<Self::Width>) -> u32;
+    fn worth(&self, key: &Key<Self::Width>, related: &mut Key<Self::Width>, now: u32) -> Worth;
+}
+
+#[inline(always)]
+pub fn get<E: Entry>(key: &Key<E::Width>) -> Option<&'static E> {
+    // SAFETY: an entry's memory outlives the program, and the callers read it at once.
+    unsafe { E::map().get(key) }
+}
+
+/// Overwrites an entry in place, if it exists. A replaced element could be reused while another CPU reads it.
+#[inline(always)]
+pub fn update<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
+    let Some(stored) = E::map().get_ptr_mut(key) else { return false };
+    // SAFETY: an entry's memory outlives the program, and each word is written whole.
+    copy(unsafe { &mut *stored }, entry);
+    true
+}
+
+/// Overwrites or adds an entry. Returns false if the table has no room.
+#[inline(always)]
+pub fn set<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
+    if update(key, entry) {
+        return true;
+    }
+    let Some(insertion) = insertion() else { return false };
+    copy(narrow(&mut insertion.key), key);
+    copy(narrow(&mut insertion.value), entry);
+    E::insert() == INSERTED
+}
+
+const FAILED: i32 = 0;
+const INSERTED: i32 = 1;
+const AGAIN: i32 = 2;
+
+#[inline(always)]
+fn insert<E: Entry>(step: extern "C" fn() -> i32) -> i32 {
+    let now = Maps.tick();
+    let Some(s) = insertion() else { return FAILED };
+    s.owner = narrow::<_, E>(&mut s.value).owner(narrow(&mut s.key));
+    (s.now, s.probes, s.best, s.must_evict) = (now, 0, Worth::OPEN, 0);
+    for _ in 0..PROBES_MAX {
+        let result = step();
+        if result != AGAIN {
+            return result;
+        }
+    }
+    FAILED
+}
+
+/// Examines one slot, and takes it if its entry may be evicted.
+#[inline(always)]
+fn step<E: Entry>() -> i32 {
+    let (Some(s), Some(usage)) = (insertion(), FLOW_USAGE.get_ptr_mut(E::TABLE)) else { return FAILED };
+    s.probes += 1;
+    // SAFETY: words of a live map value, each read and written whole.
+    unsafe {
+        let was_full = ((*usage).full_tick == s.now) & ((*usage).full_owner == s.owner);
+        if s.probes >= if was_full { PROBES_WHILE_FULL } else { PROBES_MAX } {
+            ((*usage).full_tick, (*usage).full_owner) = (s.now, s.owner);
+            return FAILED;
+        }
+    }
+    let Some(has_room) = choose_slot(s, usage) else { return AGAIN };
+    if is_barred(s.slot, s.owner) {
+        return AGAIN;
+    }
+    let Some(slot) = open_slot::<E>(s) else { return AGAIN };
+    let worth = match get::<E>(slot) {
+        Some(entry) => entry.worth(slot, narrow(&mut s.related), s.now),
+        None if s.must_evict != 0 => Worth::OPEN,
+        None => Worth::FREE,
+    };
+    if has_room && worth != Worth::FREE {
+        return AGAIN;
+    }
+    if !worth.yields_after(s.probes) {
+        if worth < s.best {
+            (s.best, s.best_slot) = (worth, s.slot);
+        }
+        return AGAIN;
+    }
+    let _ = E::map().remove(&*slot);
+    let (key, entry): (&Key<E::Width>, &E) = (narrow(&mut s.key), narrow(&mut s.value));
+    copy(slot, key);
+    if E::map().insert(key, entry, 0).is_ok() {
+        return INSERTED;
+    }
+    s.must_evict = 1;
+    AGAIN
+}
+
+/// Sets the slot to examine. Returns whether the table has room, or `None` if another CPU was faster.
+#[inline(always)]
+fn choose_slot(s: &mut Insertion, usage: *mut Usage) -> Option<bool> {
+    let random = Maps.random();
+    // SAFETY: an aligned word of a live map value.
+    let count = unsafe { (&raw const (*usage).slots).read_volatile() };
+    let has_room = (count < u64::from(FLOW_CAPACITY.load())) & (s.must_evict == 0);
+    if s.best.yields_after(s.probes) {
+        // ORDER: it is examined again, because its connection may have opened since.
+        (s.slot, s.best) = (s.best_slot, Worth::OPEN);
+    } else if has_room & ((s.probes > REUSE_PROBES) | (count == 0)) {
+        s.slot = count as u32;
+        // SAFETY: as above.
+        unsafe { replace(&raw mut (*usage).slots, count, count + 1) }.then_some(())?;
+    } else {
+        s.slot = ((u64::from(random) * count) >> 32) as u32;
+    }
+    Some(has_room)
+}
+
+/// The chosen slot. Its chunk is allocated on first use.
+#[inline(always)]
+fn open_slot<E: Entry>(s: &mut Insertion) -> Option<&'static mut Key<E::Width>> {
+    const BPF_NOEXIST: u64 = 1;
+    let key = chunk_key(E::TABLE, s.slot);
+    let chunk = match E::slots().get_ptr_mut(key) {
+        Some(chunk) => chunk,
+        None => {
+            let empty: &Chunk<<E::Width as Width>::Addr> = narrow(&mut s.empty);
+            let _ = E::slots().insert(key, empty, BPF_NOEXIST);
+            E::slots().get_ptr_mut(key)?
+        }
+    };
+    // SAFETY: a chunk is never deleted. A key that another CPU writes meanwhile reads as one that is not in the table.
+    unsafe { (*chunk).get_mut((s.slot % CHUNK_SLOTS) as usize) }
+}
+
+#[inline(always)]
+fn port(port_be: u16) -> u32 {
+    u32::from(u16::from_be(port_be))
+}
+
+/// Writes the key of the replies to a client's packets. `ports_be` are the backend's and the client's, as the backend sees them.
+#[inline(always)]
+fn reverse<A: Copy>(reply: &mut FlowKey<A>, original: &FlowKey<A>, backend_be: &A, ports_be: (u16, u16)) {
+    (reply.src_port_be, reply.dst_port_be) = ports_be;
+    (reply.vni, reply.proto, reply.direction, reply.pad) = (original.vni, original.proto, KEY_REPLY, 0);
+    copy(&mut reply.src_be, backend_be);
+    copy(&mut reply.dst_be, &original.src_be);
+}
+
+/// An index entry is worth as much as the conntrack entry that it leads to.
+#[inline(always)]
+fn worth_of_original<W: Width>(at: &Original<W::Addr>, key: &Key<W>, reply: &mut Key<W>, now: u32) -> Worth
+where
+    Conntrack<W::Addr>: Entry<Width = W>,
+{
+    reverse(reply, key, &at.backend_ip_be, (at.backend_port_be, at.client_port_be));
+    match get::<Conntrack<W::Addr>>(reply) {
+        Some(entry) if (entry.dialled_port_be == key.dst_port_be) & (entry.client_port_be == key.src_port_be) => {
+            Worth::of_conntrack(key.proto, entry, now)
+        }
+        _ => Worth::FREE,
+    }
+}
+
+/// The entry for the client's packets is worth as much as the one for the replies.
+#[inline(always)]
+fn worth_of_vip_flow<W: Width>(entry: &VipFlow<W::Addr>, key: &Key<W>, reply: &mut Key<W>, now: u32) -> Worth
+where
+    VipFlow<W::Addr>: Entry<Width = W>,
+{
+    if key.direction == KEY_REPLY {
+        return Worth::of_vip_flow(key.proto, entry, now);
+    }
+    reverse(reply, key, &entry.ip_be, (entry.port_be, entry.client_port_be));
+    if let Some(host) = Maps.host()
+        && W::fold(reply.src_be) == W::fold(reply.dst_be)
+    {
+        reply.dst_be = W::of_overlay(host, HAIRPIN_IP_BE);
+    }
+    get::<VipFlow<W::Addr>>(reply).map_or(Worth::FREE, |entry| Worth::of_vip_flow(reply.proto, entry, now))
+}
+
+macro_rules! table {
+    ($entry:ty, $width:ty, $table:expr, $map:ident, $slots:ident, $insert:ident, $step:ident, $owner:expr, $worth:expr) => {
+        #[unsafe(no_mangle)]
+        #[inline(never)]
+        extern "C" fn $insert() -> i32 {
+            insert::<$entry>($step)
+        }
+
+        #[unsafe(no_mangle)]
+        #[inline(never)]
+        extern "C" fn $step() -> i32 {
+            step::<$entry>()
+        }
+
+        impl Entry for $entry {
+            type Width = $width;
+            const TABLE: u32 = $table;
+            #[inline(always)]
+            fn map() -> &'static Flows<$width, Self> {
+                &$map
+            }
+            #[inline(always)]
+            fn slots() -> &'static Slots<$width> {
+                &$slots
+            }
+            #[inline(always)]
+            fn insert() -> i32 {
+                $insert()
+            }
+            #[inline(always)]
+            fn owner(&self, key: &Key<$width>) -> u32 {
+                $owner(self, key)
+            }
+            #[inline(always)]
+            fn worth(&self, key: &Key<$width>, related: &mut Key<$width>, now: u32) -> Worth {
+                $worth(self, key, related, now)
+            }
+        }
+    };
+}
+
+#[inline(always)]
+fn owner_of_conntrack<A>(entry: &Conntrack<A>, _: &FlowKey<A>) -> u32 {
+    port(entry.dialled_port_be)
+}
+
+#[inline(always)]
+fn owner_of_original<A>(_: &Original<A>, key: &FlowKey<A>) -> u32 {
+    port(key.dst_port_be)
+}
+
+/// A container can dial any port, so it is the client that gets a share.
+#[inline(always)]
+fn owner_of_vip_flow<W: Width>(_: &VipFlow<W::Addr>, key: &Key<W>) -> u32 {
+    if key.direction == KEY_REPLY { W::fold(key.dst_be) } else { W::fold(key.src_be) }
+}
+
+#[inline(always)]
+fn worth_of_conntrack<A>(entry: &Conntrack<A>, key: &FlowKey<A>, _: &mut FlowKey<A>, now: u32) -> Worth {
+    Worth::of_conntrack(key.proto, entry, now)
+}
+
+table! { Conntrack, V4, CONNTRACK, CONNTRACK4, FLOW_SLOTS4,
+add_conntrack, evict_conntrack, owner_of_conntrack, worth_of_conntrack }
+table! { Original, V4, ORIGINALS, ORIGINALS4, FLOW_SLOTS4,
+add_original, evict_original, owner_of_original, worth_of_original::<V4> }
+table! { VipFlow, V4, VIPFLOWS, VIPFLOWS4, FLOW_SLOTS4,
+add_vip_flow, evict_vip_flow, owner_of_vip_flow::<V4>, worth_of_vip_flow::<V4> }
+table! { Conntrack<Ip6>, V6, FIRST_OF_IPV6 + CONNTRACK, CONNTRACK6, FLOW_SLOTS6,
+add_conntrack_v6, evict_conntrack_v6, owner_of_conntrack, worth_of_conntrack }
+table! { Original<Ip6>, V6, FIRST_OF_IPV6 + ORIGINALS, ORIGINALS6, FLOW_SLOTS6,
+add_original_v6, evict_original_v6, owner_of_original, worth_of_original::<V6> }
+table! { VipFlow<Ip6>, V6, FIRST_OF_IPV6 + VIPFLOWS, VIPFLOWS6, FLOW_SLOTS6,
+add_vip_flow_v6, evict_vip_flow_v6, owner_of_vip_flow::<V6>, worth_of_vip_flow::<V6> }
