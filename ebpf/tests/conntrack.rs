@@ -36,6 +36,7 @@ fn a_connection_is_established_when_the_client_acknowledges_this_backends_syn_ac
     client(New, TCP_ACK, SYN_ACK, Established);
     client(New, TCP_ACK, SYN_ACK + 1, New);
     client(New, 0, SYN_ACK, New);
+    backend(New, TCP_ACK, SYN_ACK, New);
     let unanswered = Conntrack { syn_ack: 0, ..entry(New) };
     assert_eq!(state::after_original(&unanswered, PROTO_TCP, Segment { flags: TCP_ACK, seq: 7, ack: 0 }), New as u8);
 }

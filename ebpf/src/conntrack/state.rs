@@ -49,7 +49,10 @@ pub fn after_reply<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -
     if segment.flags & TCP_SYN != 0 {
         return if syn_ack(segment) == entry.syn_ack { state } else { New as u8 };
     }
-    let state = if is(state, New) || is(state, Kept) { Established as u8 } else { state };
+    // A backend sends a bare ACK also during the handshake, if a segment is outside its window.
+    const TCP_PSH: u8 = 0x08;
+    let has_opened = (entry.syn_ack == 0) | (segment.flags & TCP_PSH != 0);
+    let state = if (is(state, New) && has_opened) || is(state, Kept) { Established as u8 } else { state };
     if segment.flags & TCP_FIN == 0 {
         state
     } else if is(state, ClientDone) || is(state, Closed) {
