@@ -65,7 +65,7 @@ impl Kernel {
                     .iter()
                     .filter_map(|a| if let Action::PutFrontend(f) = a { Some(f) } else { None })
                     .collect();
-                balance::put_frontends(&mut self.lb(), &frontends)
+                self.put_frontends(&frontends)
             }
             Some(Action::RemoveFrontend(_)) => {
                 let keys: Vec<_> = actions
@@ -94,7 +94,7 @@ impl Kernel {
         let before = self.maps.host().map_or(config.vni, |host| host.vni);
         host::apply(&mut self.host_setup(), config)?;
         if before != config.vni {
-            self.balance = Balance::adopt(&self.maps, &self.data_dir)?;
+            self.balance = Balance::adopt(&self.maps, &self.data_dir, self.balance.ring_slots_max)?;
             locals::mend(&mut self.lb())?;
         }
         Ok(())

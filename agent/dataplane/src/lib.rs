@@ -21,6 +21,7 @@ mod enforcement;
 mod error;
 mod firewall;
 pub mod floating;
+mod growth;
 mod host;
 mod interfaces;
 mod lb;
@@ -100,7 +101,7 @@ pub struct KernelOptions {
     pub node_id: u16,
     /// Uplink interfaces hooked so far, for [`Kernel::remove_all`] when no assignment was ever applied.
     pub uplinks: Vec<String>,
-    /// Memory for all rings; None = by this machine's ([`arena_slots`]).
+    /// Memory for all rings; None = as needed, up to a share of this machine's ([`arena_slots`]).
     pub ring_arena_bytes: Option<u64>,
     /// Where old settings are noted (`kernel.json`).
     pub data_dir: PathBuf,
@@ -138,6 +139,8 @@ pub struct Kernel {
     /// What map NEXT_HOPS holds, by slot.
     ways: HashMap<u32, NextHop>,
     reaper: Reaper,
+    /// A larger map RINGS is pinned, and some programs still read the previous one.
+    has_stale_rings: bool,
     /// Opened on first use.
     policy: Option<std::sync::Arc<PolicyMaps>>,
 }
@@ -155,9 +158,12 @@ impl Kernel {
         let pins = Pins::of_node(options.node_id);
         let record = Record::open(&options.data_dir)?;
         let slots = arena_slots(options.ring_arena_bytes, machine::memory_bytes());
+        let first_slots =
+            if options.ring_arena_bytes.is_some() { slots } else { arena_slots(Some(ARENA_BYTES_MIN), 0) };
         let flows = options.flows.unwrap_or_else(|| capacity::default_flows(machine::memory_bytes()));
-        let (programs, mut maps, takeover) = Programs::load(&pins, slots, flows, options.xdp_local_only, has_log)?;
-        let balance = Balance::adopt(&maps, &options.data_dir)?;
+        let (programs, mut maps, takeover) =
+            Programs::load(&pins, first_slots, flows, options.xdp_local_only, has_log)?;
+        let balance = Balance::adopt(&maps, &options.data_dir, slots)?;
         let netlink = Netlink::open().attempt(|| "open a netlink socket")?;
         let ways = ways::adopt(&maps);
         own::adopt(&mut maps, options.node_id)?;
@@ -180,6 +186,7 @@ impl Kernel {
             xdp: BTreeMap::new(),
             ways,
             reaper: Reaper::default(),
+            has_stale_rings: false,
             policy: None,
         };
         kernel.renew_filters()?;
@@ -201,6 +208,9 @@ impl Kernel {
         }
         let uplinks = self.record.host.as_ref().map_or_else(Vec::new, |h| h.uplinks.clone());
         for device in self.netlink.devices().attempt(|| "list devices")? {
+            if self.record.unhookable.contains(&device.index) {
+                continue;
+            }
             if self.maps.endpoints.get(&device.index, 0).is_ok() {
                 self.programs.attach(program::ENDPOINT, &device)?;
             }

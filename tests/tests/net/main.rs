@@ -23,6 +23,7 @@ mod peers;
 mod port_range;
 mod ports;
 mod refuse;
+mod ring_growth;
 mod rules;
 mod runtime;
 mod tunnel6;

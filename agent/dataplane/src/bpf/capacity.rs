@@ -1,7 +1,7 @@
 //! How many flows the kernel maps hold.
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 use aya::maps::{IterableMap, MapData};
 use remuda_abi::names::map;
@@ -40,11 +40,16 @@ pub(crate) fn replace_idle(
         pinned.remove(&path)?;
         bpf::pin(&new, &path).attempt(what)?;
         pinned.add(&path);
-        // A program knows its maps by descriptor until it is loaded, and so do we: the same one leads to the new map.
-        // SAFETY: both are open, and whoever owns the idle one's goes on owning it.
-        if unsafe { libc::dup3(new.as_raw_fd(), idle.fd().as_fd().as_raw_fd(), libc::O_CLOEXEC) } < 0 {
-            return Err(io::Error::last_os_error()).attempt(what);
-        }
+        redirect(idle, &new).attempt(what)?;
+    }
+    Ok(())
+}
+
+/// Makes the descriptor of `old` lead to `new`. The agent knows its maps by descriptor, as does a program until it is loaded.
+pub(crate) fn redirect(old: &MapData, new: &OwnedFd) -> io::Result<()> {
+    // SAFETY: both are open, and the old descriptor keeps its owner.
+    if unsafe { libc::dup3(new.as_raw_fd(), old.fd().as_fd().as_raw_fd(), libc::O_CLOEXEC) } < 0 {
+        return Err(io::Error::last_os_error());
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ use self::variants::{l3_variant, variant_for};
 use super::capacity::{self, FLOW_MAPS, FLOW_MAPS6};
 use super::decision_log::{self, DecisionLog};
 use super::maps::{Maps, open};
-use super::pins::{Pinned, Pins, remove_if_there};
+use super::pins::{Pinned, Pins};
 use super::takeover::Takeover;
 use super::{layout, pins, ring_map};
 use crate::bpf;
@@ -156,7 +156,7 @@ impl Programs {
         self.adopt_wireguard()?;
         self.adopt_handshakes()?;
         self.adopt_native()?;
-        self.renew_links_of(|_| true)?;
+        self.renew_links()?;
         if !has_log {
             decision_log::unload_programs(&mut self.ebpf)?;
         }
@@ -207,8 +207,8 @@ impl Programs {
             self.load_program(stage.program())?;
         }
         self.put_stages(is_new)?;
-        // It is the only other program that reads an IPv6 table.
-        self.reload_program(program::UPLINK_EGRESS_L3)?;
+        // `uplink_egress_l3` reads an IPv6 table too.
+        self.reload_stale()?;
         self.has_v6 = true;
         self.extend_native()?;
         give_back_memory();
@@ -229,17 +229,14 @@ impl Programs {
     }
 
     /// Puts this agent's programs into the links of the agent before it; drops links whose device is gone.
-    fn renew_links_of(&mut self, is_wanted: impl Fn(&str) -> bool) -> Result<(), KernelError> {
+    fn renew_links(&mut self) -> Result<(), KernelError> {
         let dir = self.pins.links();
         for entry in fs::read_dir(&dir).attempt(|| format!("list {}", dir.display()))? {
             let entry = entry.attempt(|| format!("list {}", dir.display()))?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let program = name.split('@').next().unwrap_or_default();
-            if !is_wanted(program) {
-                continue;
-            }
             if self.ebpf.program(program).is_none() || !self.renew_or_lose(&entry.path(), program)? {
-                remove_if_there(&entry.path())?;
+                self.pinned.remove(&entry.path())?;
             }
         }
         Ok(())

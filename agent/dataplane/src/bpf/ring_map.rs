@@ -1,6 +1,6 @@
 //! Map RINGS, the arena of all rings: how large it is.
 //!
-//! The size of a map is fixed when it is made. A larger one takes the place of a smaller when an agent starts: it is
+//! The size of a map is fixed when it is made. A larger one takes the place of a smaller when an agent starts or needs room: it is
 //! made beside it with the same content, pinned in its place, and the programs are then renewed in their links as at
 //! every start. Programs that still read the old one find the same slots there, so no packet waits.
 

@@ -93,6 +93,11 @@ impl Arena {
         self.taken.values().sum()
     }
 
+    /// How many elements are in use, without the regions that were released.
+    pub(crate) fn referenced(&self) -> u32 {
+        self.references.keys().filter_map(|base| self.taken.get(base)).sum()
+    }
+
     /// Drops a reference. The last one gives the region back.
     pub(crate) fn release(&mut self, base: u32, now: Instant) {
         let Some(count) = self.references.get_mut(&base) else { return };
@@ -120,7 +125,8 @@ impl Arena {
         }
     }
 
-    fn free(&mut self, mut base: u32, mut len: u32) {
+    /// Adds elements to the free ones.
+    pub(crate) fn free(&mut self, mut base: u32, mut len: u32) {
         if let Some((before, before_len)) = self.gaps.range(..base).next_back().map(|(start, len)| (*start, *len))
             && before + before_len == base
         {

@@ -49,6 +49,8 @@ pub(crate) struct Balance {
     /// Which cells of TRAFFIC are free.
     pub(super) cells: Cells,
     ring_map: Mapped,
+    /// The size to which RINGS may grow.
+    pub(crate) ring_slots_max: u32,
     pub(super) xdp_ports: ports::XdpPorts,
     /// What maps RANGES4 and RANGES6 hold, also of frontends that are not held.
     pub(super) ranges: clients::Ranges,
@@ -63,7 +65,7 @@ pub(crate) type Results = Vec<Result<(), KernelError>>;
 
 impl Balance {
     /// Reads what an agent before this one left.
-    pub(crate) fn adopt(maps: &Maps, data_dir: &Path) -> Result<Balance, KernelError> {
+    pub(crate) fn adopt(maps: &Maps, data_dir: &Path, ring_slots_max: u32) -> Result<Balance, KernelError> {
         let ring_map = Mapped::open(maps.rings.map().fd(), adopt::capacity(&maps.rings)?)?;
         let mut balance = Balance {
             held: Held::default(),
@@ -72,6 +74,7 @@ impl Balance {
             rings: Rings::open(data_dir.join("rings")),
             cells: Cells::default(),
             ring_map,
+            ring_slots_max,
             xdp_ports: ports::XdpPorts::open(maps)?,
             ranges: clients::observed_ranges(maps),
             locals: Locals::default(),
@@ -83,6 +86,22 @@ impl Balance {
         balance.cells = Cells::adopt(&balance.held.cells());
         balance.locals = Locals::adopt(maps, &balance.held)?;
         Ok(balance)
+    }
+
+    pub(crate) fn ring_slots(&self) -> u32 {
+        self.ring_map.count()
+    }
+
+    pub(crate) fn used_ring_slots(&self) -> u32 {
+        self.regions.referenced()
+    }
+
+    /// Continues with a larger copy of RINGS.
+    pub(crate) fn extend_rings(&mut self, maps: &Maps) -> Result<(), KernelError> {
+        let before = self.ring_slots();
+        self.ring_map = Mapped::open(maps.rings.map().fd(), adopt::capacity(&maps.rings)?)?;
+        self.regions.free(before, self.ring_map.count().saturating_sub(before));
+        Ok(())
     }
 }
 
@@ -428,12 +447,17 @@ fn place_ring(
 
 /// Slots that are taken, and all there are.
 pub(crate) fn ring_arena(balance: &Balance) -> (u32, u32) {
-    (balance.regions.taken(), balance.ring_map.count())
+    (balance.regions.taken(), balance.ring_slots().max(balance.ring_slots_max))
 }
 
 fn full(balance: &mut Balance, frontend: &Frontend, map: &'static str) -> KernelError {
     let cause = std::io::Error::from_raw_os_error(libc::ENOSPC);
-    balance.refusals.note(map, format!("write frontend {}", frontend.key), cause)
+    let what = format!("write frontend {}", frontend.key);
+    if map == map::RINGS && balance.ring_slots() < balance.ring_slots_max {
+        // The caller enlarges the map and tries again.
+        return KernelError::Refused { map, what, cause };
+    }
+    balance.refusals.note(map, what, cause)
 }
 
 /// Its regions may be used by others after their rest.

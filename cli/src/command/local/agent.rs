@@ -74,8 +74,8 @@ pub struct HostArgs {
     /// Memory that the scheduler may allocate on this host [default: all]
     #[arg(long, value_name = "SIZE", value_parser = quantity::memory_bytes)]
     pub memory: Option<u64>,
-    /// Memory for the Maglev tables of all published ports, from 1M to 1G [default: 1/128 of the host's memory, at
-    /// least 8M and at most 64M]
+    /// Memory for the Maglev tables of all published ports, from 1M to 1G, allocated at once [default: as needed,
+    /// up to 1/128 of the host's memory; that limit is at least 8M and at most 64M]
     #[arg(long, value_name = "SIZE", value_parser = ring_arena)]
     pub ring_arena: Option<u64>,
     /// Docker socket, or `none` to run without Docker [default: DOCKER_HOST if it is a unix:// address, otherwise

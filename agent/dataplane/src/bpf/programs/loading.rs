@@ -80,21 +80,36 @@ impl Programs {
         Ok(())
     }
 
-    /// Loads a program again after one of its maps was replaced, and puts it into its links.
-    pub(super) fn reload_program(&mut self, name: &str) -> Result<(), KernelError> {
+    /// Loads the programs again that use a map which was replaced, and updates the stages and links, but not tc filters.
+    /// It can be repeated after an error.
+    pub(crate) fn reload_stale(&mut self) -> Result<(), KernelError> {
+        // The loader would create a map whose pin is missing.
+        self.pinned.mend()?;
         let mut loader = EbpfLoader::new();
-        for (global, value) in &self.globals {
-            loader.override_global(global, value, true);
+        for (name, value) in &self.globals {
+            loader.override_global(name, value, true);
         }
-        for map in map::ALL {
-            loader.map_pin_path(map, self.pins.map(map));
+        for name in map::ALL {
+            self.pinned.add(&self.pins.map(name));
+            loader.map_pin_path(name, self.pins.map(name));
         }
         // A reused program has no instructions, so they come from the object. Its maps stay open until they are loaded.
-        let mut fresh = loader.load(&remuda_ebpf_object::decompress()).attempt(|| format!("reload program {name}"))?;
-        std::mem::swap(self.program(name)?, super::find(&mut fresh, name)?);
-        self.inventory.ready.remove(name);
-        self.load_program(name)?;
-        self.renew_links_of(|program| program == name)
+        let mut fresh = loader.load(&remuda_ebpf_object::decompress()).attempt(|| "read the eBPF object again")?;
+        let loaded: Vec<String> = self.inventory.ready.keys().cloned().collect();
+        for name in &loaded {
+            if self.reusable(name).is_none() {
+                // The running program stays if the new one cannot be loaded.
+                verify(super::find(&mut fresh, name)?).attempt(|| format!("load program {name}"))?;
+                std::mem::swap(self.program(name)?, super::find(&mut fresh, name)?);
+                self.load_from_object(name)?;
+                self.pin_program(name)?;
+                self.pinned.add(&self.pins.program(name));
+            }
+        }
+        drop(fresh);
+        super::give_back_memory();
+        self.put_stages(|stage| loaded.iter().any(|name| name == stage.program()))?;
+        self.renew_links()
     }
 
     pub(super) fn is_loaded(&self, name: &str) -> bool {
