@@ -116,20 +116,27 @@ fn an_external_address_direct_replies_and_source_ranges_are_had_by_command_and_b
 fn a_deployment_fails_if_a_port_cannot_be_opened_and_succeeds_once_it_fits() {
     // The hosts of a lab have 8 MiB for Maglev tables.
     let fleet = Fleet::up("no-ring", 1).unwrap();
-    let stack = |count: u16| {
-        let ports: Vec<String> = (0..count).map(|at| format!("{}:7000", 10_000 + 2 * at)).collect();
-        format!("services: {{web: {{command: [sleep, '86400'], ports: {ports:?}}}}}")
+    // Each port of a load balancer has a table of its own, and with two backends these differ.
+    let filler = |count: u16| {
+        let numbers = || (0..count).map(|at| 10_000 + 2 * at);
+        let ports: Vec<String> = numbers().map(|port| format!("{port}:{port}")).collect();
+        let rule = |port| format!("{{source_port: {port}, target_port: 7000, service: web, protocol: tcp}}");
+        let rules = numbers().map(rule).collect::<Vec<_>>().join(", ");
+        format!(
+            "services: {{web: {{command: [sleep, '86400'], deploy: {{replicas: 2}}}}, \
+             lb: {{image: rancher/lb-service-haproxy, ports: {ports:?}, x-remuda: {{lb_config: {{port_rules: [{rules}]}}}}}}}}"
+        )
     };
-    let error = fleet.deploy("app", &stack(400)).unwrap_err().to_string();
+    let error = fleet.deploy("fill", &filler(400)).unwrap_err().to_string();
+    assert!(error.contains("cannot be opened on h1"), "{error}");
+    let app = "services: {web: {command: [sleep, '86400'], ports: ['9000:7000']}}";
+    let error = fleet.deploy("app", app).unwrap_err().to_string();
     assert!(error.contains("app/web is not reachable: port ") && error.contains("cannot be opened on h1"), "{error}");
     let error = fleet.remuda(&["rollout", "status", "app/web"]).unwrap_err().to_string();
     assert!(error.contains("cannot be opened on h1"), "{error}");
     let (is_done, _, error) = crate::swarm_api::Docker::start(&fleet).run(&["service", "scale", "app_web=1"]);
     assert!(!is_done && error.contains("cannot be opened on h1"), "{error}");
-    // The port of `other` fails until `app` has released its tables.
-    let other = "services: {web: {command: [sleep, '86400'], ports: ['9000:7000']}}";
-    assert!(fleet.deploy("other", other).unwrap_err().to_string().contains("port 9000/tcp cannot be opened"));
-    fleet.deploy("app", &stack(1)).unwrap();
-    fleet.deploy("other", other).unwrap();
+    fleet.deploy("fill", &filler(1)).unwrap();
+    fleet.deploy("app", app).unwrap();
     fleet.remuda(&["rollout", "status", "app/web"]).unwrap();
 }
