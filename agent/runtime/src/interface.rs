@@ -13,6 +13,9 @@ use tokio::sync::{mpsc, watch};
 use crate::exec::{ExecSession, NotStarted};
 use crate::log::LogChunk;
 
+/// The background tasks of the runtimes, with their names. None of them ends.
+pub type Tasks = Vec<(&'static str, BoxFuture<'static, ()>)>;
+
 /// Option of every resolv.conf that names our name server: names without a dot are asked for as they are, before any
 /// search list is tried. The server completes them, and knows links and aliases; `api.STACK.ENV.remuda.internal` is the
 /// stack's own `api` whatever the asker's link `api` leads to. So there is no search list either, unless a unit asks for one:

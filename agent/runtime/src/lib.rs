@@ -20,7 +20,6 @@ pub mod process;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use futures::future::BoxFuture;
 use remuda_agent_model::action::Action;
 use remuda_agent_model::observed::Unit;
 use remuda_api::assignment::{Blob, Container, Registry};
@@ -31,15 +30,12 @@ use self::contents::Contents;
 use self::docker::DockerRuntime;
 pub use self::docker::{DockerOptions, Engine, EngineState};
 pub use self::exec::{ExecInput, ExecOutput, ExecSession, NotStarted};
-pub use self::interface::RuntimeError;
 use self::interface::{Changes, Command, Runtime};
+pub use self::interface::{RuntimeError, Tasks};
 pub use self::log::{LogChunk, Stream};
 pub use self::ownership::{Attachment, Probe};
 use self::past_logs::{Key, PastLogs};
 use self::process::ProcessRuntime;
-
-/// The background tasks of the runtimes, with their names. None of them ends.
-pub type Tasks = Vec<(&'static str, BoxFuture<'static, ()>)>;
 
 /// Every unit of this host.
 pub struct Runtimes {

@@ -47,6 +47,7 @@ macro_rules! subprograms {
         )*
 
         /// Whether [`run`] runs this stage. The others are one function.
+        #[inline(always)]
         pub const fn has(stage: Stage) -> bool {
             matches!(stage, $($(Stage::$stage)|*)|*)
         }

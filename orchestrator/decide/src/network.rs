@@ -6,6 +6,7 @@ pub mod balancer;
 pub(crate) mod cni;
 pub mod floating;
 pub(crate) mod heir;
+pub(crate) mod host_address;
 pub mod native;
 pub mod pools;
 pub(crate) mod port_backends;

@@ -4,6 +4,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 use aya::maps::{IterableMap, MapData};
+use remuda_abi::flow_table::chunks;
 use remuda_abi::names::map;
 
 use super::maps::Maps;
@@ -16,6 +17,13 @@ pub(crate) const FLOW_MAPS: [&str; 3] = [map::CONNTRACK4, map::ORIGINALS4, map::
 /// ... of IPv6: of [`IDLE`] size until the fleet has a prefix, because their buckets are allocated at once.
 pub(crate) const FLOW_MAPS6: [&str; 3] = [map::CONNTRACK6, map::ORIGINALS6, map::VIPFLOWS6];
 pub(crate) const IDLE: u32 = 1;
+
+/// The conntrack tables and their slots, each with its size.
+pub(crate) fn sizes(flows: u32, has_v6: bool) -> impl Iterator<Item = (&'static str, u32)> {
+    let (flows6, chunks6) = if has_v6 { (flows, chunks(flows)) } else { (IDLE, IDLE) };
+    let tables = [FLOW_MAPS.map(|name| (name, flows)), FLOW_MAPS6.map(|name| (name, flows6))];
+    tables.into_iter().flatten().chain([(map::FLOW_SLOTS4, chunks(flows)), (map::FLOW_SLOTS6, chunks6)])
+}
 
 /// Puts maps for so many flows in the place of the idle ones. To be called before programs that use them are loaded.
 pub(crate) fn make_room6(maps: &Maps, pins: &Pins, pinned: &mut Pinned, flows: u32) -> Result<(), KernelError> {

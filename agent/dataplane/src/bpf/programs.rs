@@ -35,7 +35,7 @@ use self::loading::Inventory;
 use self::probe::ENTRY_POINTS;
 pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
 use self::variants::{l3_variant, variant_for};
-use super::capacity::{self, FLOW_MAPS, FLOW_MAPS6};
+use super::capacity;
 use super::decision_log::{self, DecisionLog};
 use super::maps::{Maps, open};
 use super::pins::{Pinned, Pins};
@@ -112,10 +112,9 @@ impl Programs {
             resize(map::AYA_LOGS, decision_log::BUFFER_BYTES);
         }
         let has_v6 = has_pinned_ipv6(pins);
-        FLOW_MAPS.iter().for_each(|name| resize(name, flows));
-        FLOW_MAPS6.iter().for_each(|name| resize(name, if has_v6 { flows } else { capacity::IDLE }));
-        resize(map::FLOW_SLOTS4, chunks(flows));
-        resize(map::FLOW_SLOTS6, if has_v6 { chunks(flows) } else { capacity::IDLE });
+        for (name, entries) in capacity::sizes(flows, has_v6) {
+            resize(name, entries);
+        }
         let has_policy = netpolicy::is_enforced(pins);
         for (is_v6, is_used) in [(false, has_policy), (true, has_policy && has_v6)] {
             for (name, entries) in netpolicy::flow_maps(is_v6, flows) {

@@ -78,7 +78,7 @@ use self::table::Table;
 pub(super) use self::tests::spec as test_spec;
 use super::contents::Contents;
 use super::exec::{ExecSession, NotStarted};
-use super::interface::{Changes, Command, Log, Runtime, RuntimeError};
+use super::interface::{Changes, Command, Log, Runtime, RuntimeError, Tasks};
 use super::past_logs::PastLogs;
 
 /// A command can meet the pauses of a backup, a standby copy and an export in a row.
@@ -147,7 +147,7 @@ impl DockerRuntime {
         changes: Changes,
         contents: Contents,
         past_logs: PastLogs,
-    ) -> Result<(DockerRuntime, crate::Tasks), RuntimeError> {
+    ) -> Result<(DockerRuntime, Tasks), RuntimeError> {
         let kept = Kept::at(data_dir);
         let known = kept.load();
         let shared = Arc::new(Shared::new(options, Table::new(changes), kept, contents, past_logs));

@@ -3,7 +3,7 @@
 use remuda_api::encryption::Encryption;
 use remuda_api::spec::{NetworkMode, ServiceSpec, StackSpec};
 
-use crate::stack::declare::ports::is_at_host_address;
+use crate::network::host_address::is_at_host_address;
 use crate::state::State;
 use crate::text::shown;
 

@@ -6,7 +6,7 @@ use remuda_api::spec::{NetworkMode, PortSpec, ServiceSpec, StackSpec};
 use remuda_policy::check::{self, RULES_MAX};
 
 use super::{Faults, shown};
-use crate::stack::declare::ports::is_at_host_address;
+use crate::network::host_address::is_at_host_address;
 use crate::state::State;
 
 pub(super) fn check(state: &State, spec: &StackSpec, faults: &mut Faults) {

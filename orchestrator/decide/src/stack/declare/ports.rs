@@ -9,6 +9,7 @@ use remuda_api::resource::FieldError;
 use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, ReservedPorts};
 use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
 
+pub(crate) use crate::network::host_address::address;
 use crate::placement::place;
 use crate::publish::TUNNEL_PORT;
 use crate::state::{HostPort, Node, State};
@@ -96,18 +97,6 @@ pub(crate) fn reserved(state: &State, port: &PortSpec) -> Option<String> {
         has_nat_range: state.fleet.prefix6.is_some() || outdated_host(state).is_some(),
     };
     reserved.conflict(port).map(|why| format!("{why}: publish another port"))
-}
-
-/// The only address at which `port` is published. `None` means all addresses.
-pub(crate) fn address(port: &PortSpec) -> Option<IpAddr> {
-    port.host_ip.as_deref()?.parse().ok()
-}
-
-/// Whether other machines reach the port at the address of the container's own host.
-pub(crate) fn is_at_host_address(port: &PortSpec) -> bool {
-    port.mode == PublishMode::Host
-        && (port.published.is_some() || port.auto_publish)
-        && !address(port).is_some_and(|ip| ip.is_loopback())
 }
 
 /// Whether two published ports exclude each other. They need different numbers, protocols or addresses, and older agents
