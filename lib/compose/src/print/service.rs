@@ -26,7 +26,7 @@ pub(super) fn print<'a>(service: &ServiceSpec, primary: impl Fn() -> &'a str) ->
     let (ports, exposed) =
         service.ports.split_at(if has_containers { exposed_from(&service.ports) } else { service.ports.len() });
     let proxied = service.proxy.iter().flat_map(|proxy| &proxy.ports);
-    printed.put_some("ports", ports.iter().chain(proxied).map(port).collect::<Vec<_>>());
+    printed.put_some("ports", print_ports(ports).into_iter().chain(proxied.map(port)).collect::<Vec<_>>());
     let exposed = exposed.iter().map(|port| format!("{}/{}", port.target, port.protocol.name()));
     printed.put_some("expose", exposed.collect::<Vec<_>>());
     print_networks(service, primary, &mut printed);
@@ -66,6 +66,36 @@ fn exposed_from(ports: &[PortSpec]) -> usize {
         }
     }
     from
+}
+
+/// A service with more ports prints them as ranges, because one entry each can make the file too large to load.
+const SEPARATE_PORTS_MAX: usize = 512;
+
+fn print_ports(ports: &[PortSpec]) -> Vec<Value> {
+    let is_next = |one: &PortSpec, next: &PortSpec| {
+        let has_short_form = one.mode == PublishMode::Ingress && one.name.is_none() && one.app_protocol.is_none();
+        let (target, published) = (one.target.wrapping_add(1), one.published.map(|port| port.wrapping_add(1)));
+        ports.len() > SEPARATE_PORTS_MAX
+            && has_short_form
+            && (one.published.is_some() || one.auto_publish)
+            && *next == PortSpec { target, published, ..one.clone() }
+    };
+    let print = |run: &[PortSpec]| match run {
+        [first, .., last] => Some(port_range(first, last)),
+        _ => run.first().map(port),
+    };
+    ports.chunk_by(is_next).filter_map(print).collect()
+}
+
+fn port_range(first: &PortSpec, last: &PortSpec) -> Value {
+    let published = first.published.zip(last.published).filter(|_| !first.auto_publish);
+    let published = published.map(|(from, to)| format!("{from}-{to}"));
+    let prefix = match (&first.host_ip, published) {
+        (Some(ip), published) if ip.contains(':') => format!("[{ip}]:{}:", published.unwrap_or_default()),
+        (Some(ip), published) => format!("{ip}:{}:", published.unwrap_or_default()),
+        (None, published) => published.map(|range| format!("{range}:")).unwrap_or_default(),
+    };
+    format!("{prefix}{}-{}/{}", first.target, last.target, first.protocol.name()).into()
 }
 
 fn port(port: &PortSpec) -> Value {

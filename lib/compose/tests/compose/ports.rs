@@ -79,6 +79,8 @@ fn a_host_port_that_the_server_chose_is_not_printed() {
 #[test]
 fn a_stack_can_publish_a_large_range_up_to_the_limit() {
     assert_eq!(web("ports: ['10000-20000:10000-20000/udp']").ports.len(), 10_001);
+    let mixed = "ports: ['80:80', '[::1]:3000-4999:5000-6999', '127.0.0.1::7000-8999/udp', '9000-9999']";
+    assert_eq!(web(mixed).ports.len(), 5_001);
     let found = problems(&web_file("ports: ['10000-30000:10000-30000/udp']"));
     assert!(found.len() == 1 && found[0].contains("at most 16384 ports"), "{found:?}");
 }
