@@ -129,7 +129,7 @@ fn a_deployment_fails_if_a_port_cannot_be_opened_and_succeeds_once_it_fits() {
     };
     // The ports open with the first backend, so this can succeed before the second one fills the memory.
     let _ = fleet.deploy("fill", &filler(400));
-    let is_full = || Ok(fleet.remuda(&["hosts", "-o", "json"])?.contains("the ring arena is full").then_some(()));
+    let is_full = || Ok(fleet.lab.log("h1", usize::MAX).contains("the ring arena is full").then_some(()));
     remuda_lab::wait_for("the memory is full", std::time::Duration::from_secs(60), is_full).unwrap();
     let app = "services: {web: {command: [sleep, '86400'], ports: ['9000:7000']}}";
     let error = fleet.deploy("app", app).unwrap_err().to_string();
