@@ -28,8 +28,8 @@ impl Arena {
         arena
     }
 
-    /// Marks a region that was taken by an agent before this one. False if it is not free as a whole: the map says
-    /// nonsense, and whoever has it there is to be written again. A region that was adopted before gets another reference.
+    /// Marks a region that a previous agent allocated, or adds a reference if it is already marked. Returns false if it
+    /// overlaps another region or exceeds the array; its frontend must then be written again.
     pub(crate) fn adopt(&mut self, base: u32, len: u32) -> bool {
         if len == 0 || (self.taken.get(&base) == Some(&len) && self.share(base)) {
             return true;
