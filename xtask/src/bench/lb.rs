@@ -7,6 +7,7 @@
 mod released;
 pub mod tables;
 mod tc;
+mod tc_released;
 
 use anyhow::{Context, Result, ensure};
 use aya::Ebpf;
@@ -17,6 +18,7 @@ use remuda_abi::names::{map, program};
 
 use super::object::xdp;
 use super::report::{Report, counted, median};
+use crate::test::released::{FIRST, LATEST, build_object};
 use crate::{build_ebpf, cargo};
 use tables::Feature;
 
@@ -73,11 +75,15 @@ const ROWS: [(&str, &[Feature]); 12] = [
 
 pub fn run() -> Result<()> {
     build_ebpf::build_bench()?;
-    let first_release = crate::test::released::build_object(crate::test::released::FIRST)?;
+    let (first, latest) = (build_object(FIRST)?, build_object(LATEST)?);
     pin_to_one_cpu()?;
     let mut bench = Bench::load()?;
     let mut report = Report::new("lb");
-    released::compare(&mut bench, &first_release, &mut report)?;
+    released::compare(&mut bench, FIRST, &first, &mut report)?;
+    released::compare(&mut bench, LATEST, &latest, &mut report)?;
+    tc::prepare(&mut bench)?;
+    (0..ROUNDS).try_for_each(|_| tc::round(&mut bench, &mut report))?;
+    tc_released::compare(&mut bench, &latest, &mut report)?;
     // The other rows take minutes.
     report.print();
     for round in 0..ROUNDS {
@@ -98,8 +104,6 @@ pub fn run() -> Result<()> {
             &series(SCALED, "UDP", flows),
         );
     }
-    tc::prepare(&mut bench)?;
-    (0..ROUNDS).try_for_each(|_| tc::round(&mut bench, &mut report))?;
     report.print();
     print_table(&report);
     report.save()

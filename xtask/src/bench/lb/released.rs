@@ -1,4 +1,4 @@
-//! The XDP program without features, in short turns with that of the first release.
+//! The XDP program without features, in short turns with that of a release.
 
 use std::path::Path;
 
@@ -18,24 +18,24 @@ use crate::test::released::FIRST;
 const TURNS: u32 = 40;
 const PACKETS_PER_TURN: u32 = 50_000;
 
-pub fn compare(bench: &mut Bench, object: &Path, report: &mut Report) -> Result<()> {
+pub fn compare(bench: &mut Bench, commit: &str, object: &Path, report: &mut Report) -> Result<()> {
     let mut old = Ebpf::load_file(object).with_context(|| format!("loading {}", object.display()))?;
-    xdp(&mut old, program::UPLINK_XDP)?.load().with_context(|| format!("loading the XDP program of {FIRST}"))?;
-    tables::write_first_release(&mut old)?;
+    xdp(&mut old, program::UPLINK_XDP)?.load().with_context(|| format!("loading the XDP program of {commit}"))?;
+    if commit == FIRST { tables::write_first_release(&mut old) } else { tables::write(&mut old, &[]) }?;
     tables::write(&mut bench.product, &[])?;
     for client in 0..1000 {
         let frame = tables::frame_of(client, false, &[]);
         let is_same = forwarded(&mut old, &frame)? == forwarded(&mut bench.product, &frame)?;
-        ensure!(is_same, "{FIRST} and this build encapsulate the packet of client {client} differently");
+        ensure!(is_same, "{commit} and this build encapsulate the packet of client {client} differently");
     }
     for flows in FLOWS {
-        let name = |build: &str| format!("in turns with the first release, {build}: {}", counted(flows, "flow"));
+        let name = |build: &str| format!("in turns with {commit}, {build}: {}", counted(flows, "flow"));
         for _ in 0..ROUNDS {
             let [old_ns, new_ns] = round(bench, &mut old, flows)?;
-            report.sample(&name(FIRST), "ns", old_ns);
+            report.sample(&name(commit), "ns", old_ns);
             report.sample(&name("remuda"), "ns", new_ns);
         }
-        report.ratio(&format!("remuda / {FIRST}, {}", counted(flows, "flow")), &name("remuda"), &name(FIRST));
+        report.ratio(&format!("remuda / {commit}, {}", counted(flows, "flow")), &name("remuda"), &name(commit));
     }
     Ok(())
 }

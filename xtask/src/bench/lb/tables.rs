@@ -4,9 +4,10 @@ use anyhow::{Context, Result};
 use aya::maps::{Array, HashMap, LpmTrie, lpm_trie::Key};
 use aya::{Ebpf, Pod};
 use remuda_abi::addr::{Ip6, Mac, PROTO_TCP, PROTO_UDP, TUNNEL_PORT, ip_be};
-use remuda_abi::endpoint::LocalKey;
+use remuda_abi::endpoint::{Endpoint, Local, LocalKey};
 use remuda_abi::frontend::{
-    Backend, FRONTEND_DSR, FRONTEND_RANGES, Frontend, FrontendKey, Policy, RingSlot, published_bit, published_word,
+    BACKEND_LOCAL, Backend, FRONTEND_DSR, FRONTEND_RANGES, Frontend, FrontendKey, Policy, RingSlot, published_bit,
+    published_word,
 };
 use remuda_abi::host::{Host, POOLS, Pool};
 use remuda_abi::names::map;
@@ -44,6 +45,8 @@ const VNI: u32 = 42;
 const PORT: u16 = 8080;
 const OWN: [u8; 4] = [192, 168, 77, 1];
 const EXTERNAL: [u8; 4] = [203, 0, 113, 80];
+const CONTAINER: [u8; 4] = [10, 42, 200, 1];
+const TARGET_PORT: u16 = 80;
 const CLIENT: [u8; 4] = [20, 1, 0, 0];
 const OWN6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 1).octets();
 const CLIENT6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x20, 0, 0, 0, 0, 0).octets();
@@ -109,6 +112,36 @@ pub fn frame_of(nth: u16, is_syn: bool, features: &[Feature]) -> Vec<u8> {
     let (macs, proto, transport) = (&frame[..12], frame[23], &frame[34..]);
     let begin = [0x86, 0xdd, 0x60, 0, 0, 0, 0, transport.len() as u8, proto, 64];
     [macs, &begin, &CLIENT6[..14], &nth, &OWN6, transport].concat()
+}
+
+/// A segment of the `nth` client that acknowledges the SYN-ACK of [`reply_to`].
+pub fn segment_of(nth: u32, flags: u8) -> [u8; FRAME_BYTES] {
+    let mut frame = frame(false, &[]);
+    let [high, low, host @ ..] = nth.to_be_bytes();
+    frame[28..30].copy_from_slice(&host);
+    frame[34..36].copy_from_slice(&[high | 0x80, low]);
+    (frame[45], frame[47]) = (1, flags);
+    frame
+}
+
+/// A segment to that client from the backend of [`make_backends_local`].
+pub fn reply_to(nth: u32, flags: u8) -> [u8; FRAME_BYTES] {
+    let mut frame = segment_of(nth, flags);
+    frame.copy_within(26..30, 30);
+    frame.copy_within(34..36, 36);
+    frame[26..30].copy_from_slice(&CONTAINER);
+    frame[34..36].copy_from_slice(&TARGET_PORT.to_be_bytes());
+    frame
+}
+
+/// Leads every slot to one container of this host, whose interface is that of a test run.
+pub fn make_backends_local(ebpf: &mut Ebpf) -> Result<()> {
+    let (host, ip_be, id) = (host(), ip_be(CONTAINER), 1);
+    let (node_id, node_underlay_ip_be) = (host.node_id, host.node_underlay_ip_be);
+    let backend = Backend { ip_be, node_underlay_ip_be, endpoint_id: id, port_be: 0, node_id, flags: BACKEND_LOCAL };
+    array(ebpf, map::BACKENDS, (1..=BACKENDS).map(|id| (id, Raw(backend))))?;
+    hash(ebpf, map::LOCAL4, Raw(LocalKey { vni: VNI, ip_be }), Raw(Local { ifindex: OTHER, id, ..Local::default() }))?;
+    hash(ebpf, map::ENDPOINTS, INGRESS, Raw(Endpoint { ip_be, id, vni: VNI, mtu_bytes: 1450, ..Endpoint::default() }))
 }
 
 /// Everything the program looks at, for a run with these features.
@@ -215,7 +248,7 @@ fn frontend(features: &[Feature]) -> Frontend {
         affinity_s: 600,
         ring_slots: SLOTS,
         generation: 1,
-        target_port_be: 80u16.to_be(),
+        target_port_be: TARGET_PORT.to_be(),
         traffic: 1,
         ..Frontend::default()
     }

@@ -32,7 +32,8 @@ const ROWS: [(&str, &[Feature]); 5] = [
 /// Loads the programs, and moves this thread to a network namespace that has a way to the backends' hosts and ends with it.
 pub fn prepare(bench: &mut Bench) -> Result<()> {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).context("creating a network namespace")?;
-    for words in ["link add u0 up type veth peer name u1", "link set u1 up", "addr add 192.168.77.1/16 dev u0"] {
+    let link = ["link add u0 up type veth peer name u1", "link set u1 up", "addr add 192.168.77.1/16 dev u0"];
+    for words in link.into_iter().chain(["route add default via 192.168.77.2"]) {
         ensure!(Command::new("ip").args(words.split(' ')).status()?.success(), "`ip {words}` failed");
     }
     std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("turning forwarding on")?;
