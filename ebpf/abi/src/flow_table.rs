@@ -2,6 +2,8 @@
 //!
 //! A program cannot iterate over a hash map. Each entry therefore has a numbered *slot* that holds its key, and a program
 //! samples the slots. They are allocated in chunks, as the table grows.
+//!
+//! An entry of ORIGINALS4 or ORIGINALS6 has no slot. It is deleted with the conntrack entry that it leads to.
 
 use crate::flow::FlowKey;
 use crate::plain::{Plain, plain};
@@ -11,9 +13,8 @@ pub const DEFAULT_CAPACITY: u32 = 65_536;
 
 /// The numbers of the tables of one address family, to which IPv6 adds [`FIRST_OF_IPV6`].
 pub const CONNTRACK: u32 = 0;
-pub const ORIGINALS: u32 = 1;
-pub const VIPFLOWS: u32 = 2;
-pub const FIRST_OF_IPV6: u32 = 3;
+pub const VIPFLOWS: u32 = 1;
+pub const FIRST_OF_IPV6: u32 = 2;
 /// The size of map FLOW_USAGE.
 pub const TABLES: u32 = 2 * FIRST_OF_IPV6;
 

@@ -15,7 +15,7 @@ use aya_ebpf::{
 };
 use remuda_abi::{
     addr::{HAIRPIN_IP_BE, Ip6},
-    flow::{Conntrack, FlowKey, KEY_REPLY, Original, VipFlow},
+    flow::{Conntrack, FlowKey, KEY_ORIGINAL, KEY_REPLY, Original, VipFlow},
     flow_table::*,
 };
 use remuda_ebpf::{
@@ -26,7 +26,7 @@ use remuda_ebpf::{
 };
 
 /// While a table has room, a new entry looks at so many slots before it adds one.
-const REUSE_PROBES: u32 = 2;
+const REUSE_PROBES: u32 = 1;
 /// The limit for a port that has found no slot within this tick, so that a flood at a full table costs little.
 const PROBES_WHILE_FULL: u32 = 16;
 
@@ -73,7 +73,7 @@ type Slots<W> = HashMap<u32, Chunk<<W as Width>::Addr>, CHUNKS, LAZY>;
 struct Insertion {
     key: FlowKey<Ip6>,
     value: Conntrack<Ip6>,
-    /// The key of the entry that decides what an examined one is worth.
+    /// The key of the other entry of an examined entry's flow.
     related: FlowKey<Ip6>,
     owner: u32,
     now: u32,
@@ -83,6 +83,8 @@ struct Insertion {
     best: Worth,
     /// Not 0 if the map has rejected the entry although it had a slot, so a free slot is of no use.
     must_evict: u32,
+    /// The slot that this CPU has last taken in each table.
+    last_slots: [u32; TABLES as usize],
     /// Never written.
     empty: Chunk<Ip6>,
 }
@@ -115,14 +117,20 @@ fn copy<T: Copy>(to: &mut T, from: &T) {
 /// The value of one table, which stands for that table.
 pub trait Entry: Copy + 'static {
     type Width: Width;
-    const TABLE: u32;
     fn map() -> &'static Flows<Self::Width, Self>;
+}
+
+/// The value of a table that has slots.
+pub trait Evictable: Entry {
+    const TABLE: u32;
     fn slots() -> &'static Slots<Self::Width>;
     /// Calls [`insert`] as a global function.
     fn insert() -> i32;
     /// Whose share of the table the entry uses.
     fn owner(&self, key: &Key<Self::Width>) -> u32;
     fn worth(&self, key: &Key<Self::Width>, related: &mut Key<Self::Width>, now: u32) -> Worth;
+    /// Deletes what must not outlive the entry.
+    fn release(&self, key: &Key<Self::Width>, related: &mut Key<Self::Width>);
 }
 
 #[inline(always)]
@@ -140,12 +148,15 @@ pub fn update<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
     true
 }
 
-/// Overwrites or adds an entry. Returns false if the table has no room.
+/// Overwrites or adds an entry of an index. It has room, because it has at most one entry for each conntrack entry.
 #[inline(always)]
-pub fn set<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
-    if update(key, entry) {
-        return true;
-    }
+pub fn set_index<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
+    update(key, entry) || E::map().insert(key, entry, 0).is_ok()
+}
+
+/// Overwrites or adds the entry of a new flow. Returns false if the table has no room.
+#[inline(always)]
+pub fn set<E: Evictable>(key: &Key<E::Width>, entry: &E) -> bool {
     let Some(insertion) = insertion() else { return false };
     copy(narrow(&mut insertion.key), key);
     copy(narrow(&mut insertion.value), entry);
@@ -157,7 +168,7 @@ const INSERTED: i32 = 1;
 const AGAIN: i32 = 2;
 
 #[inline(always)]
-fn insert<E: Entry>(step: extern "C" fn() -> i32) -> i32 {
+fn insert<E: Evictable>(step: extern "C" fn() -> i32) -> i32 {
     let now = Maps.tick();
     let Some(s) = insertion() else { return FAILED };
     s.owner = narrow::<_, E>(&mut s.value).owner(narrow(&mut s.key));
@@ -173,8 +184,17 @@ fn insert<E: Entry>(step: extern "C" fn() -> i32) -> i32 {
 
 /// Examines one slot, and takes it if its entry may be evicted.
 #[inline(always)]
-fn step<E: Entry>() -> i32 {
+fn step<E: Evictable>() -> i32 {
     let (Some(s), Some(usage)) = (insertion(), FLOW_USAGE.get_ptr_mut(E::TABLE)) else { return FAILED };
+    if s.probes == 0
+        && let Some(stored) = E::map().get_ptr_mut(&*narrow(&mut s.key))
+    {
+        // SAFETY: as in `update`.
+        let stored = unsafe { &mut *stored };
+        stored.release(narrow(&mut s.key), narrow(&mut s.related));
+        copy(stored, narrow(&mut s.value));
+        return INSERTED;
+    }
     s.probes += 1;
     // SAFETY: words of a live map value, each read and written whole.
     unsafe {
@@ -184,12 +204,13 @@ fn step<E: Entry>() -> i32 {
             return FAILED;
         }
     }
-    let Some(has_room) = choose_slot(s, usage) else { return AGAIN };
+    let Some(has_room) = choose_slot::<E>(s, usage) else { return AGAIN };
     if is_barred(s.slot, s.owner) {
         return AGAIN;
     }
     let Some(slot) = open_slot::<E>(s) else { return AGAIN };
-    let worth = match get::<E>(slot) {
+    let occupant = get::<E>(slot);
+    let worth = match occupant {
         Some(entry) => entry.worth(slot, narrow(&mut s.related), s.now),
         None if s.must_evict != 0 => Worth::OPEN,
         None => Worth::FREE,
@@ -203,7 +224,11 @@ fn step<E: Entry>() -> i32 {
         }
         return AGAIN;
     }
-    let _ = E::map().remove(&*slot);
+    if let Some(entry) = occupant {
+        entry.release(slot, narrow(&mut s.related));
+        let _ = E::map().remove(&*slot);
+    }
+    s.last_slots[E::TABLE as usize] = s.slot;
     let (key, entry): (&Key<E::Width>, &E) = (narrow(&mut s.key), narrow(&mut s.value));
     copy(slot, key);
     if E::map().insert(key, entry, 0).is_ok() {
@@ -215,8 +240,8 @@ fn step<E: Entry>() -> i32 {
 
 /// Sets the slot to examine. Returns whether the table has room, or `None` if another CPU was faster.
 #[inline(always)]
-fn choose_slot(s: &mut Insertion, usage: *mut Usage) -> Option<bool> {
-    let random = Maps.random();
+fn choose_slot<E: Evictable>(s: &mut Insertion, usage: *mut Usage) -> Option<bool> {
+    let (random, next) = (Maps.random(), s.last_slots[E::TABLE as usize].wrapping_add(1));
     // SAFETY: an aligned word of a live map value.
     let count = unsafe { (&raw const (*usage).slots).read_volatile() };
     let has_room = (count < u64::from(FLOW_CAPACITY.load())) & (s.must_evict == 0);
@@ -227,6 +252,9 @@ fn choose_slot(s: &mut Insertion, usage: *mut Usage) -> Option<bool> {
         s.slot = count as u32;
         // SAFETY: as above.
         unsafe { replace(&raw mut (*usage).slots, count, count + 1) }.then_some(())?;
+    } else if (s.probes == 1) & (u64::from(next) < count) {
+        // Neighbouring slots were mostly taken at the same time, and their chunk is in the CPU's cache.
+        s.slot = next;
     } else {
         s.slot = ((u64::from(random) * count) >> 32) as u32;
     }
@@ -235,7 +263,7 @@ fn choose_slot(s: &mut Insertion, usage: *mut Usage) -> Option<bool> {
 
 /// The chosen slot. Its chunk is allocated on first use.
 #[inline(always)]
-fn open_slot<E: Entry>(s: &mut Insertion) -> Option<&'static mut Key<E::Width>> {
+fn open_slot<E: Evictable>(s: &mut Insertion) -> Option<&'static mut Key<E::Width>> {
     const BPF_NOEXIST: u64 = 1;
     let key = chunk_key(E::TABLE, s.slot);
     let chunk = match E::slots().get_ptr_mut(key) {
@@ -250,32 +278,21 @@ fn open_slot<E: Entry>(s: &mut Insertion) -> Option<&'static mut Key<E::Width>> 
     unsafe { (*chunk).get_mut((s.slot % CHUNK_SLOTS) as usize) }
 }
 
+/// Deletes the index entry of a conntrack entry, unless the client's tuple now leads to another one.
 #[inline(always)]
-fn port(port_be: u16) -> u32 {
-    u32::from(u16::from_be(port_be))
-}
-
-/// Writes the key of the replies to a client's packets. `ports_be` are the backend's and the client's, as the backend sees them.
-#[inline(always)]
-fn reverse<A: Copy>(reply: &mut FlowKey<A>, original: &FlowKey<A>, backend_be: &A, ports_be: (u16, u16)) {
-    (reply.src_port_be, reply.dst_port_be) = ports_be;
-    (reply.vni, reply.proto, reply.direction, reply.pad) = (original.vni, original.proto, KEY_REPLY, 0);
-    copy(&mut reply.src_be, backend_be);
-    copy(&mut reply.dst_be, &original.src_be);
-}
-
-/// An index entry is worth as much as the conntrack entry that it leads to.
-#[inline(always)]
-fn worth_of_original<W: Width>(at: &Original<W::Addr>, key: &Key<W>, reply: &mut Key<W>, now: u32) -> Worth
+fn release_index<W: Width>(entry: &Conntrack<W::Addr>, key: &Key<W>, original: &mut Key<W>)
 where
-    Conntrack<W::Addr>: Entry<Width = W>,
+    Original<W::Addr>: Entry<Width = W>,
 {
-    reverse(reply, key, &at.backend_ip_be, (at.backend_port_be, at.client_port_be));
-    match get::<Conntrack<W::Addr>>(reply) {
-        Some(entry) if (entry.dialled_port_be == key.dst_port_be) & (entry.client_port_be == key.src_port_be) => {
-            Worth::of_conntrack(key.proto, entry, now)
-        }
-        _ => Worth::FREE,
+    (original.src_port_be, original.dst_port_be) = (entry.client_port_be, entry.dialled_port_be);
+    (original.vni, original.proto, original.direction, original.pad) = (key.vni, key.proto, KEY_ORIGINAL, 0);
+    copy(&mut original.src_be, &key.dst_be);
+    copy(&mut original.dst_be, &entry.dialled_ip_be);
+    if let Some(at) = get::<Original<W::Addr>>(original)
+        && (at.backend_port_be == key.src_port_be) & (at.client_port_be == key.dst_port_be)
+        && W::last_word(at.backend_ip_be) == W::last_word(key.src_be)
+    {
+        let _ = Original::<W::Addr>::map().remove(&*original);
     }
 }
 
@@ -288,7 +305,10 @@ where
     if key.direction == KEY_REPLY {
         return Worth::of_vip_flow(key.proto, entry, now);
     }
-    reverse(reply, key, &entry.ip_be, (entry.port_be, entry.client_port_be));
+    (reply.src_port_be, reply.dst_port_be) = (entry.port_be, entry.client_port_be);
+    (reply.vni, reply.proto, reply.direction, reply.pad) = (key.vni, key.proto, KEY_REPLY, 0);
+    copy(&mut reply.src_be, &entry.ip_be);
+    copy(&mut reply.dst_be, &key.src_be);
     if let Some(host) = Maps.host()
         && W::fold(reply.src_be) == W::fold(reply.dst_be)
     {
@@ -298,7 +318,21 @@ where
 }
 
 macro_rules! table {
-    ($entry:ty, $width:ty, $table:expr, $map:ident, $slots:ident, $insert:ident, $step:ident, $owner:expr, $worth:expr) => {
+    ($entry:ty, $width:ty, $map:ident) => {
+        impl Entry for $entry {
+            type Width = $width;
+            #[inline(always)]
+            fn map() -> &'static Flows<$width, Self> {
+                &$map
+            }
+        }
+    };
+    (
+        $entry:ty, $width:ty, $map:ident, $table:expr, $slots:ident,
+        $insert:ident, $step:ident, $owner:expr, $worth:expr, $release:expr
+    ) => {
+        table!($entry, $width, $map);
+
         #[unsafe(no_mangle)]
         #[inline(never)]
         extern "C" fn $insert() -> i32 {
@@ -311,13 +345,8 @@ macro_rules! table {
             step::<$entry>()
         }
 
-        impl Entry for $entry {
-            type Width = $width;
+        impl Evictable for $entry {
             const TABLE: u32 = $table;
-            #[inline(always)]
-            fn map() -> &'static Flows<$width, Self> {
-                &$map
-            }
             #[inline(always)]
             fn slots() -> &'static Slots<$width> {
                 &$slots
@@ -334,18 +363,17 @@ macro_rules! table {
             fn worth(&self, key: &Key<$width>, related: &mut Key<$width>, now: u32) -> Worth {
                 $worth(self, key, related, now)
             }
+            #[inline(always)]
+            fn release(&self, key: &Key<$width>, related: &mut Key<$width>) {
+                $release(self, key, related)
+            }
         }
     };
 }
 
 #[inline(always)]
 fn owner_of_conntrack<A>(entry: &Conntrack<A>, _: &FlowKey<A>) -> u32 {
-    port(entry.dialled_port_be)
-}
-
-#[inline(always)]
-fn owner_of_original<A>(_: &Original<A>, key: &FlowKey<A>) -> u32 {
-    port(key.dst_port_be)
+    u32::from(u16::from_be(entry.dialled_port_be))
 }
 
 /// A container can dial any port, so it is the client that gets a share.
@@ -359,15 +387,17 @@ fn worth_of_conntrack<A>(entry: &Conntrack<A>, key: &FlowKey<A>, _: &mut FlowKey
     Worth::of_conntrack(key.proto, entry, now)
 }
 
-table! { Conntrack, V4, CONNTRACK, CONNTRACK4, FLOW_SLOTS4,
-add_conntrack, evict_conntrack, owner_of_conntrack, worth_of_conntrack }
-table! { Original, V4, ORIGINALS, ORIGINALS4, FLOW_SLOTS4,
-add_original, evict_original, owner_of_original, worth_of_original::<V4> }
-table! { VipFlow, V4, VIPFLOWS, VIPFLOWS4, FLOW_SLOTS4,
-add_vip_flow, evict_vip_flow, owner_of_vip_flow::<V4>, worth_of_vip_flow::<V4> }
-table! { Conntrack<Ip6>, V6, FIRST_OF_IPV6 + CONNTRACK, CONNTRACK6, FLOW_SLOTS6,
-add_conntrack_v6, evict_conntrack_v6, owner_of_conntrack, worth_of_conntrack }
-table! { Original<Ip6>, V6, FIRST_OF_IPV6 + ORIGINALS, ORIGINALS6, FLOW_SLOTS6,
-add_original_v6, evict_original_v6, owner_of_original, worth_of_original::<V6> }
-table! { VipFlow<Ip6>, V6, FIRST_OF_IPV6 + VIPFLOWS, VIPFLOWS6, FLOW_SLOTS6,
-add_vip_flow_v6, evict_vip_flow_v6, owner_of_vip_flow::<V6>, worth_of_vip_flow::<V6> }
+/// Each entry of a translation has its own slot.
+#[inline(always)]
+fn release_nothing<A>(_: &VipFlow<A>, _: &FlowKey<A>, _: &mut FlowKey<A>) {}
+
+table! { Original, V4, ORIGINALS4 }
+table! { Original<Ip6>, V6, ORIGINALS6 }
+table! { Conntrack, V4, CONNTRACK4, CONNTRACK, FLOW_SLOTS4,
+add_conntrack, evict_conntrack, owner_of_conntrack, worth_of_conntrack, release_index::<V4> }
+table! { VipFlow, V4, VIPFLOWS4, VIPFLOWS, FLOW_SLOTS4,
+add_vip_flow, evict_vip_flow, owner_of_vip_flow::<V4>, worth_of_vip_flow::<V4>, release_nothing }
+table! { Conntrack<Ip6>, V6, CONNTRACK6, FIRST_OF_IPV6 + CONNTRACK, FLOW_SLOTS6,
+add_conntrack_v6, evict_conntrack_v6, owner_of_conntrack, worth_of_conntrack, release_index::<V6> }
+table! { VipFlow<Ip6>, V6, VIPFLOWS6, FIRST_OF_IPV6 + VIPFLOWS, FLOW_SLOTS6,
+add_vip_flow_v6, evict_vip_flow_v6, owner_of_vip_flow::<V6>, worth_of_vip_flow::<V6>, release_nothing }

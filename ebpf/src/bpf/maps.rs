@@ -180,7 +180,7 @@ impl Addresses<V4> for Maps {
     }
     #[inline(always)]
     fn set_original(&self, key: &FlowKey, entry: &Original) -> bool {
-        flow_table::set(key, entry)
+        flow_table::set_index(key, entry)
     }
     #[inline(always)]
     fn vip_flow(&self, key: &FlowKey) -> Option<VipFlow> {

@@ -66,7 +66,7 @@ impl Addresses<V6> for Maps {
     }
     #[inline(always)]
     fn set_original(&self, key: &FlowKey<Ip6>, entry: &Original<Ip6>) -> bool {
-        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| flow_table::set(k, e))
+        passing(key).zip(passing_value(entry)).is_some_and(|(k, e)| flow_table::set_index(k, e))
     }
     #[inline(always)]
     fn vip_flow(&self, key: &FlowKey<Ip6>) -> Option<VipFlow<Ip6>> {

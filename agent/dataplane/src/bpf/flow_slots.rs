@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use remuda_abi::flow_table::{CHUNK_SLOTS, FIRST_OF_IPV6, Usage, chunk_key};
 use remuda_abi::names::map;
 
-use super::capacity::{FLOW_MAPS, FLOW_MAPS6};
 use super::layout::Layouts;
 use super::maps::Raw;
 use super::trial;
@@ -15,6 +14,11 @@ use crate::bpf;
 
 /// Entries per system call.
 const BATCH: u32 = 4_096;
+/// The number of each family's first table, its tables in the order of their numbers, and its slots.
+const FAMILIES: [(u32, [&str; 2], &str); 2] = [
+    (0, [map::CONNTRACK4, map::VIPFLOWS4], map::FLOW_SLOTS4),
+    (FIRST_OF_IPV6, [map::CONNTRACK6, map::VIPFLOWS6], map::FLOW_SLOTS6),
+];
 
 /// Rewrites the slots of each address family that has a migrated map. `pin` returns where the new programs' map is.
 pub(super) fn rebuild(
@@ -23,7 +27,7 @@ pub(super) fn rebuild(
     pin: impl Fn(&str) -> PathBuf,
 ) -> io::Result<()> {
     let open = |name: &str| bpf::open_pinned(&pin(name));
-    for (first, tables, slots) in [(0, FLOW_MAPS, map::FLOW_SLOTS4), (FIRST_OF_IPV6, FLOW_MAPS6, map::FLOW_SLOTS6)] {
+    for (first, tables, slots) in FAMILIES {
         if !tables.into_iter().chain([slots, map::FLOW_USAGE]).any(&is_migrated) {
             continue;
         }

@@ -40,7 +40,7 @@ fn problem(table: u32, usage: &Usage, now: u32) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use remuda_abi::flow_table::ORIGINALS;
+    use remuda_abi::flow_table::CONNTRACK;
 
     use super::*;
 
@@ -49,7 +49,7 @@ mod tests {
         let mut usage = Usage::default();
         assert_eq!(problem(0, &usage, 10), None);
         (usage.full_tick, usage.full_owner) = (1_000, 443);
-        let text = problem(FIRST_OF_IPV6 + ORIGINALS, &usage, 1_050).expect("a problem");
+        let text = problem(FIRST_OF_IPV6 + CONNTRACK, &usage, 1_050).expect("a problem");
         assert!(text.contains("IPv6 conntrack table, so new ones to port 443 fail"), "{text}");
         assert!(problem(VIPFLOWS, &usage, 1_000).is_some_and(|text| !text.contains("443")));
         assert_eq!(problem(0, &usage, 1_060), None);

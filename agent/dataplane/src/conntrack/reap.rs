@@ -1,7 +1,7 @@
 //! Forgetting flows whose time is over. Nothing waits for it: the programs believe no such entry.
 
 use aya::maps::{IterableMap, MapData, MapError};
-use remuda_abi::flow::{Conntrack, FlowKey, KEY_REPLY, Original, is_expired, tick};
+use remuda_abi::flow::{Conntrack, FlowKey, KEY_ORIGINAL, KEY_REPLY, Original, is_expired, tick};
 use remuda_abi::plain::Plain;
 use remuda_sys::clock::boot_ns;
 
@@ -15,10 +15,9 @@ use crate::error::{Attempt, KernelError};
 /// How far each table has been looked through.
 #[derive(Debug, Default)]
 pub(crate) struct Reaper {
-    conntrack4: Place,
-    conntrack6: Place,
-    originals4: Place,
-    originals6: Place,
+    /// The conntrack table and its index.
+    published4: [Place; 2],
+    published6: [Place; 2],
     vipflows4: Place,
     vipflows6: Place,
 }
@@ -30,17 +29,44 @@ const REAP_MIN: u32 = 1024;
 /// See [`crate::Kernel::reap_flows`].
 pub(crate) fn reap(maps: &mut Maps, reaper: &mut Reaper) -> Result<usize, KernelError> {
     let now = tick(boot_ns());
-    let count = take(&mut maps.conntrack4, &mut reaper.conntrack4, |key, entry| has_expired(key, entry, now))?
-        + take(&mut maps.conntrack6, &mut reaper.conntrack6, |key, entry| has_expired(key, entry, now))?
-        + take(&mut maps.vipflows4, &mut reaper.vipflows4, |key, entry| entry.is_removable(key.proto, now))?
-        + take(&mut maps.vipflows6, &mut reaper.vipflows6, |key, entry| entry.is_removable(key.proto, now))?;
-    take(&mut maps.originals4, &mut reaper.originals4, |key, at| is_orphan(&maps.conntrack4, key, at))?;
-    take(&mut maps.originals6, &mut reaper.originals6, |key, at| is_orphan(&maps.conntrack6, key, at))?;
-    Ok(count)
+    let published = take_published(&mut maps.conntrack4, &mut maps.originals4, &mut reaper.published4, now)?
+        + take_published(&mut maps.conntrack6, &mut maps.originals6, &mut reaper.published6, now)?;
+    let vips = take(&mut maps.vipflows4, &mut reaper.vipflows4, |key, entry| entry.is_removable(key.proto, now))?.len()
+        + take(&mut maps.vipflows6, &mut reaper.vipflows6, |key, entry| entry.is_removable(key.proto, now))?.len();
+    Ok(published + vips)
 }
 
-fn has_expired<A>(key: &FlowKey<A>, entry: &Conntrack<A>, now: u32) -> bool {
-    is_expired(key.proto, entry.state, entry.last_seen_tick, now)
+/// Removes expired conntrack entries and their index entries. The index has no other way to make room.
+fn take_published<A: Copy>(
+    conntrack: &mut Flows<A, Conntrack<A>>,
+    originals: &mut Flows<A, Original<A>>,
+    [in_conntrack, in_originals]: &mut [Place; 2],
+    now: u32,
+) -> Result<usize, KernelError>
+where
+    FlowKey<A>: Plain,
+    Conntrack<A>: Plain,
+    Original<A>: Plain,
+{
+    let has_expired =
+        |key: &FlowKey<A>, entry: &Conntrack<A>| is_expired(key.proto, entry.state, entry.last_seen_tick, now);
+    let expired = take(conntrack, in_conntrack, has_expired)?;
+    for (reply, entry) in &expired {
+        let key = Raw(FlowKey {
+            src_be: reply.dst_be,
+            dst_be: entry.dialled_ip_be,
+            src_port_be: entry.client_port_be,
+            dst_port_be: entry.dialled_port_be,
+            direction: KEY_ORIGINAL,
+            ..*reply
+        });
+        if originals.get(&key, 0).is_ok_and(|at| is_orphan(conntrack, &key.0, &at.0)) {
+            gone(originals.remove(&key)).attempt(what)?;
+        }
+    }
+    // A race between CPUs, or an older build's tables, can leave others.
+    take(originals, in_originals, |key, at| is_orphan(conntrack, key, at))?;
+    Ok(expired.len())
 }
 
 /// Whether an entry of the index leads to no conntrack entry.
@@ -60,12 +86,12 @@ where
     matches!(conntrack.get(&Raw(reply), 0), Err(MapError::KeyNotFound))
 }
 
-/// Removes what is over from the next part of a table.
+/// Removes what is over from the next part of a table, and returns it.
 fn take<A, V: Plain>(
     table: &mut Flows<A, V>,
     place: &mut Place,
     is_over: impl Fn(&FlowKey<A>, &V) -> bool,
-) -> Result<usize, KernelError>
+) -> Result<Vec<(FlowKey<A>, V)>, KernelError>
 where
     FlowKey<A>: Plain,
 {
@@ -73,12 +99,12 @@ where
     let count = (map.info().attempt(what)?.max_entries() / REAP_PARTS).max(REAP_MIN);
     let (entries, next) = bpf::read_batch::<Raw<FlowKey<A>>, Raw<V>>(map.fd(), *place, count).attempt(what)?;
     *place = next.unwrap_or_default();
-    let mut over = 0;
+    let mut over = Vec::new();
     for (key, entry) in entries {
         // The flow may have gone on since it was read.
         if is_over(&key.0, &entry.0) && table.get(&key, 0).is_ok_and(|entry| is_over(&key.0, &entry.0)) {
             gone(table.remove(&key)).attempt(what)?;
-            over += 1;
+            over.push((key.0, entry.0));
         }
     }
     Ok(over)

@@ -4,9 +4,10 @@ use crate::{datapath::*, frame::*, frame6::*, world::*};
 use remuda_abi::{
     addr::{HAIRPIN_IP_BE, Ip6},
     counter::Counter,
-    flow::{FlowKey, VipFlow},
+    flow::{Conntrack, FlowKey, Original, VipFlow},
     flow_table::{CONNTRACK, Usage},
     names::{global, map, program},
+    plain::Plain,
 };
 use remuda_ebpf::packet::{TCP_ACK as ACK, TCP_FIN as FIN, TCP_RST as RST, TCP_SYN as SYN};
 
@@ -92,9 +93,35 @@ fn idle_connections_outlive_twenty_tables_of_closed_and_half_open_ones() {
         let stalled: Vec<u16> = IDLE.filter(|port| !receives_push(&mut d, path, *port)).collect();
         assert!(stalled.is_empty(), "{path:?}: {stalled:?}");
     }
+    let translations = entries::<FlowKey<Ip6>, VipFlow<Ip6>>(&mut d, map::VIPFLOWS6);
+    assert!(translations > CAPACITY * 3 / 4, "the table was not under pressure: {translations} entries");
+    let indexed = entries::<FlowKey<Ip6>, Original<Ip6>>(&mut d, map::ORIGINALS6);
+    assert_eq!(indexed, entries::<FlowKey<Ip6>, Conntrack<Ip6>>(&mut d, map::CONNTRACK6));
+}
+
+fn entries<K: Plain + Copy, V: Plain + Copy>(d: &mut Datapath, name: &str) -> u16 {
     let count = std::cell::Cell::new(0);
-    d.rewrite::<FlowKey<Ip6>, VipFlow<Ip6>>(map::VIPFLOWS6, |_| count.set(count.get() + 1)).unwrap();
-    assert!(count.get() > CAPACITY * 3 / 4, "the table was not under pressure: {} entries", count.get());
+    d.rewrite::<K, V>(name, |_| count.set(count.get() + 1)).unwrap();
+    count.get()
+}
+
+#[test]
+fn a_flow_that_takes_over_an_entry_deletes_the_index_entry_of_its_predecessor() {
+    let mut d = load();
+    assert!(run(&mut d, Path::Published, 1_000, &[(CLIENT, SYN), (CLIENT, RST)]));
+    // The closed flow had dialled another port of the same backend.
+    let other_port_be = 9_u16.to_be();
+    d.rewrite::<FlowKey, Conntrack>(map::CONNTRACK4, |entry| entry.dialled_port_be = other_port_be).unwrap();
+    let mut index: aya::maps::HashMap<_, Raw<FlowKey>, Raw<Original>> =
+        d.ebpf.map_mut(map::ORIGINALS4).unwrap().try_into().unwrap();
+    let (key, at) = index.iter().next().unwrap().unwrap();
+    index.remove(&key).unwrap();
+    index.insert(Raw(FlowKey { dst_port_be: other_port_be, ..key.0 }), at, 0).unwrap();
+
+    assert!(run(&mut d, Path::Published, 1_000, HANDSHAKE));
+    let index: aya::maps::HashMap<_, Raw<FlowKey>, Raw<Original>> =
+        d.ebpf.map(map::ORIGINALS4).unwrap().try_into().unwrap();
+    assert_eq!(index.keys().map(|key| key.unwrap().0).collect::<Vec<_>>(), [key.0]);
 }
 
 fn usage(d: &Datapath) -> Usage {
