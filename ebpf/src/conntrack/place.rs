@@ -2,13 +2,13 @@
 //! the same backend, one of a few computed from the tuple, so that later packets find it without a second table.
 
 use crate::{
-    conntrack::{To, client::Client, is_same, key_at, proves, refresh, state},
+    conntrack::{To, client::Client, is_same, key_at, key_of, proves, refresh, state},
     packet::{parse::Flow, width::Width},
     tables::{Addresses, TablesOf},
 };
 use remuda_abi::{
     addr::PROTO_TCP,
-    flow::{CONNTRACK_RESET, Conntrack, FlowState, is_expired},
+    flow::{CONNTRACK_RESET, Conntrack, FlowState, KEY_ORIGINAL, is_expired},
     host::Host,
 };
 
@@ -56,11 +56,20 @@ pub fn place_of<W: Width, T: TablesOf<W>>(
             }
             Some(entry) if is_over(flow.ip.proto, &entry, now) => free = free.or(Some(key.dst_port_be)),
             Some(_) => (),
+            // A new connection would search every place in vain. The index knows whether it has another one.
+            None if place == 0 && client.opens(flow) && !is_indexed(t, host, flow) => {
+                return Place { port_be: key.dst_port_be, is_known: false, is_free: true };
+            }
             None => free = free.or(Some(key.dst_port_be)),
         }
         place += 1;
     }
     Place { port_be: free.unwrap_or(key.dst_port_be), is_known: false, is_free: free.is_some() }
+}
+
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn is_indexed<W: Width, T: TablesOf<W>>(t: &T, host: &Host, flow: &Flow<W>) -> bool {
+    Addresses::<W>::original(t, &key_of(host.vni, flow, KEY_ORIGINAL)).is_some()
 }
 
 /// The client port of a place: its own, then ports from 1,024 up, by the tuple.

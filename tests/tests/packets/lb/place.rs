@@ -9,7 +9,12 @@ use crate::{
     },
     world::*,
 };
-use remuda_abi::counter::DropReason;
+use aya::maps::HashMap;
+use remuda_abi::{
+    counter::DropReason,
+    flow::{Conntrack, FlowKey},
+    names::map,
+};
 use remuda_ebpf::{packet::TCP_FIN, place::PLACES};
 
 /// Break 6: one client port, two dialled addresses, one backend; and the second one's entry is gone.
@@ -28,6 +33,21 @@ fn a_moved_client_port_is_found_again_by_the_socket() {
     served.ports.0 = moved_to;
     let packet = Tunnel { inner, ..handed(H2, 0, [3, 0, 0], ACK) };
     d.arrives(packet.bytes()).verdict(REDIRECTED).packet(served);
+}
+
+#[test]
+fn a_repeated_syn_keeps_its_moved_port_after_the_entry_at_its_own_is_gone() {
+    let mut d = Datapath::load();
+    d.arrives(handed(H2, 0, [0; 3], SYN));
+    let second = Tunnel { inner: client(H3, SYN).ip(), ..handed(H2, 0, [0; 3], SYN) }.bytes();
+    let moved_to = d.arrives(second.clone()).verdict(REDIRECTED).bytes()[34..36].to_vec();
+    assert_ne!(moved_to, CLIENT_PORT.to_be_bytes());
+    let first = *d.model.conntrack.borrow().keys().find(|key| key.dst_port_be == CLIENT_PORT.to_be()).unwrap();
+    d.model.conntrack.borrow_mut().remove(&first);
+    let mut table: HashMap<_, Raw<FlowKey>, Raw<Conntrack>> =
+        d.ebpf.map_mut(map::CONNTRACK4).unwrap().try_into().unwrap();
+    table.remove(&Raw(first)).unwrap();
+    assert_eq!(d.arrives(second).verdict(REDIRECTED).bytes()[34..36], moved_to);
 }
 
 #[test]
