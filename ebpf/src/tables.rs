@@ -133,6 +133,12 @@ pub trait HandoverTables {
     /// Whether the connection belongs to the host's stack; `None` if it is not recorded.
     fn is_of_host(&self, key: &HandoverKey) -> Option<bool>;
     fn set_of_host(&self, key: &HandoverKey, is_of_host: bool);
+    /// Protects a recorded connection from eviction, unless it is closed. Only the kernel's tables evict.
+    fn keep_open(&self, _key: &HandoverKey) {}
+    /// Records a connection that its client has closed, and that may be evicted.
+    fn set_closed(&self, key: &HandoverKey, is_of_host: bool) {
+        self.set_of_host(key, is_of_host);
+    }
 }
 
 pub trait Tables:

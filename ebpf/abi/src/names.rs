@@ -64,8 +64,10 @@ pub mod map {
     pub const VIPFLOWS4: &str = "VIPFLOWS4";
     /// Hash: [`crate::flow::FlowKey`] of the reply to an outbound flow whose source port is now published -> u32 (1).
     pub const OUTBOUND4: &str = "OUTBOUND4";
-    /// LRU hash: [`crate::handover::HandoverKey`] -> u32, 1 = the connection belongs to the host's stack.
+    /// Hash: [`crate::handover::HandoverKey`] -> u32, 1 = the connection belongs to the host's stack.
     pub const HANDOVER: &str = "HANDOVER";
+    /// LRU hash: the same for recent connections, with [`crate::handover::HANDOVER_CLOSED`].
+    pub const HANDOVER_RECENT: &str = "HANDOVER_RECENT";
     /// Array of [`crate::flow::VIP_USERS`]: endpoint id modulo that -> u32, 1 = has had VIPFLOWS4 entries.
     pub const VIPUSERS: &str = "VIPUSERS";
     /// Hash: network namespace cookie (u64) -> [`crate::socket::SocketEndpoint`].
@@ -202,6 +204,7 @@ pub mod map {
         VIPFLOWS4,
         OUTBOUND4,
         HANDOVER,
+        HANDOVER_RECENT,
         VIPUSERS,
         NETNS,
         SEEN,

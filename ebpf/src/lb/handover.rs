@@ -4,7 +4,7 @@
 //! therefore records the owner of each connection that it sees.
 
 use crate::{
-    packet::{parse::Flow, width::Width},
+    packet::{TCP_FIN, TCP_RST, TCP_SYN, parse::Flow, width::Width},
     tables::Tables,
 };
 use remuda_abi::{
@@ -28,11 +28,18 @@ pub(crate) fn is_recorded<W: Width>(frontend: &Frontend, flow: &Flow<W>) -> bool
 /// Records the owner of a segment's connection. An older connection is recorded too, so it keeps its owner if the
 /// handover is reversed.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub(crate) fn record<W: Width, T: Tables>(t: &T, frontend: &Frontend, flow: &Flow<W>, is_syn: bool) {
+pub(crate) fn record<W: Width, T: Tables>(t: &T, frontend: &Frontend, flow: &Flow<W>, tcp_flags: u8) {
     let key = key(flow);
-    if is_syn || t.is_of_host(&key).is_none() {
-        let flag = if is_syn { FRONTEND_NEW_TO_HOST } else { FRONTEND_UNKNOWN_TO_HOST };
-        t.set_of_host(&key, frontend.flags & flag != 0);
+    let is_syn = tcp_flags & TCP_SYN != 0;
+    let known = if is_syn { None } else { t.is_of_host(&key) };
+    let flag = if is_syn { FRONTEND_NEW_TO_HOST } else { FRONTEND_UNKNOWN_TO_HOST };
+    let is_of_host = known.unwrap_or(frontend.flags & flag != 0);
+    if tcp_flags & (TCP_FIN | TCP_RST) != 0 {
+        t.set_closed(&key, is_of_host);
+    } else if known.is_some() {
+        t.keep_open(&key);
+    } else {
+        t.set_of_host(&key, is_of_host);
     }
 }
 

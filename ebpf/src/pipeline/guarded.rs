@@ -45,7 +45,7 @@ pub(crate) fn arrives<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Re
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
     let found = lb::published_here(t, host, &flow, dst);
     if let Some(frontend) = found.as_ref().filter(|frontend| handover::is_recorded(frontend, &flow)) {
-        handover::record(t, frontend, &flow, published::begins(&flow, parse::segment(p, &flow)?));
+        handover::record(t, frontend, &flow, parse::segment(p, &flow)?.flags);
     }
     let frontend = match found {
         Some(frontend) if !guard::is_for_host(t, host.vni, &frontend, &flow) => frontend,

@@ -7,7 +7,10 @@ use crate::{
         model::Model,
     },
 };
-use remuda_abi::{handover::HandoverKey, names::map};
+use remuda_abi::{
+    handover::{HANDOVER_OF_HOST, HandoverKey},
+    names::map,
+};
 
 impl HandoverTables for Model {
     fn is_of_host(&self, key: &HandoverKey) -> Option<bool> {
@@ -20,9 +23,10 @@ impl HandoverTables for Model {
 
 impl<S: Source> HandoverTables for Live<S> {
     fn is_of_host(&self, key: &HandoverKey) -> Option<bool> {
-        self.get::<HandoverKey, u32>(map::HANDOVER, key).map(|owner| owner != 0)
+        let owner: Option<u32> = self.get(map::HANDOVER, key).or_else(|| self.get(map::HANDOVER_RECENT, key));
+        owner.map(|owner| owner & HANDOVER_OF_HOST != 0)
     }
     fn set_of_host(&self, key: &HandoverKey, is_of_host: bool) {
-        self.set(map::HANDOVER, key, &u32::from(is_of_host));
+        self.set(map::HANDOVER_RECENT, key, &u32::from(is_of_host));
     }
 }

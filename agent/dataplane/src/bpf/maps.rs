@@ -51,7 +51,8 @@ pub(crate) struct Maps {
     pub(crate) originals4: HashMap<MapData, Raw<FlowKey>, Raw<Original>>,
     pub(crate) vipflows4: HashMap<MapData, Raw<FlowKey>, Raw<VipFlow>>,
     pub(crate) outbound4: HashMap<MapData, Raw<FlowKey>, u32>,
-    pub(crate) handover: HashMap<MapData, Raw<remuda_abi::handover::HandoverKey>, u32>,
+    /// The open connections, and the recent ones.
+    pub(crate) handover: [HashMap<MapData, Raw<remuda_abi::handover::HandoverKey>, u32>; 2],
     pub(crate) conntrack6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<Conntrack<Ip6>>>,
     pub(crate) originals6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<Original<Ip6>>>,
     pub(crate) vipflows6: HashMap<MapData, Raw<FlowKey<Ip6>>, Raw<VipFlow<Ip6>>>,
@@ -99,7 +100,7 @@ impl Maps {
             originals4: open(ebpf, map::ORIGINALS4)?,
             vipflows4: open(ebpf, map::VIPFLOWS4)?,
             outbound4: open(ebpf, map::OUTBOUND4)?,
-            handover: open(ebpf, map::HANDOVER)?,
+            handover: [open(ebpf, map::HANDOVER)?, open(ebpf, map::HANDOVER_RECENT)?],
             conntrack6: open(ebpf, map::CONNTRACK6)?,
             originals6: open(ebpf, map::ORIGINALS6)?,
             vipflows6: open(ebpf, map::VIPFLOWS6)?,

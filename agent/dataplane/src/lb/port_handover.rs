@@ -1,4 +1,4 @@
-//! The frontend flags of a port handover, and the cleanup of map HANDOVER before one starts.
+//! The frontend flags of a port handover, and the cleanup of its maps before one starts.
 
 use std::collections::BTreeSet;
 
@@ -39,9 +39,11 @@ pub(super) fn clear_stale(kernel: &mut LbState, frontends: &[&Frontend]) -> Resu
     if ports.is_empty() {
         return Ok(());
     }
-    let recorded: Vec<_> = kernel.maps.handover.keys().flatten().collect();
-    for key in recorded.iter().filter(|key| ports.contains(&u16::from_be(key.0.dst_port_be))) {
-        gone(kernel.maps.handover.remove(key)).attempt(|| "remove a connection of an earlier port handover")?;
+    for map in &mut kernel.maps.handover {
+        let recorded: Vec<_> = map.keys().flatten().collect();
+        for key in recorded.iter().filter(|key| ports.contains(&u16::from_be(key.0.dst_port_be))) {
+            gone(map.remove(key)).attempt(|| "remove a connection of an earlier port handover")?;
+        }
     }
     Ok(())
 }

@@ -2,10 +2,17 @@
 
 use crate::plain::plain;
 
-/// Size of map HANDOVER. If more connections start during a handover, the one that was idle longest loses its entry.
+/// Size of map HANDOVER, which has the open connections and evicts nothing.
 pub const HANDOVER_MAX: usize = 32_768;
+/// Size of map HANDOVER_RECENT, which has the handshakes, the closed connections and those for which HANDOVER has no room.
+pub const HANDOVER_RECENT_MAX: usize = 16_384;
 
-/// Key of map HANDOVER. The value (u32) is 1 if the connection belongs to the host's stack, and 0 if to the frontend.
+/// In the values of both maps: the connection belongs to the host's stack, and not to the frontend.
+pub const HANDOVER_OF_HOST: u32 = 1;
+/// In the values of map HANDOVER_RECENT: the client has closed the connection.
+pub const HANDOVER_CLOSED: u32 = 2;
+
+/// Key of maps HANDOVER and HANDOVER_RECENT. The value is a u32.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HandoverKey {

@@ -7,6 +7,7 @@ use remuda_abi::{
     counter::{Counter, DropReason},
     flow::{FlowKey, KEY_ORIGINAL},
     frontend::*,
+    names::{map, program},
 };
 
 const SYN: u8 = 0x02;
@@ -167,4 +168,29 @@ fn during_a_handover_each_connection_stays_with_the_owner_that_it_began_with() {
     // The client reuses its port for a new connection.
     d.arrives(segment(3).flags(SYN)).passed();
     d.arrives(segment(3)).passed();
+}
+
+#[test]
+fn during_a_handover_an_idle_connection_outlives_twenty_tables_of_closed_and_half_open_ones() {
+    const SIZE: u16 = 256;
+    const FIN: u8 = 0x01;
+    const ACK: u8 = 0x10;
+    let mut d = Datapath::load_with(&[map::HANDOVER, map::HANDOVER_RECENT].map(|name| (name, u32::from(SIZE))));
+    set_flags(&mut d, FRONTEND_UNKNOWN_TO_HOST);
+    let uplink = Entry { ifindex: d.at.uplink, mark: 0 };
+    let mut is_served = |port: u16, flags: &[u8]| {
+        flags.iter().all(|flags| {
+            let packet = tcp(OUTSIDE, port, H1, AT_H2).flags(*flags).bytes();
+            let outcome = d.in_kernel(program::UPLINK_INGRESS, &packet, uplink).unwrap();
+            outcome.counters.contains_key(Counter::PublishedPushed.name())
+        })
+    };
+    for port in 2_000..2_000 + 20 * SIZE {
+        let flags: &[u8] = if port % 2 == 0 { &[SYN] } else { &[SYN, ACK, FIN | ACK, ACK] };
+        assert!(is_served(port, flags), "port {port}");
+        // By now, closed connections would have filled the map of open ones.
+        assert!(port != 3_000 || is_served(1, &[SYN, ACK]));
+    }
+    assert!(is_served(1, &[ACK]));
+    assert!(!is_served(2, &[ACK]), "a connection from before the handover belongs to the host");
 }
