@@ -14,6 +14,7 @@ mod targets;
 use std::sync::Arc;
 use std::time::Duration;
 
+use remuda_agent_dataplane::owner::Dataplane;
 use remuda_agent_dataplane::{Kernel, KernelError, OutcomeMaps};
 use remuda_agent_model::shown::Shown;
 use remuda_api::traffic::BackendCounts;
@@ -49,7 +50,8 @@ impl Watcher {
         if self.shown.wait_for(|shown| shown.is_observed && shown.told.is_some()).await.is_err() {
             return;
         }
-        let maps = self.kernel.lock().await.as_ref().map(Kernel::outcome_maps);
+        let dataplane = Dataplane::new(self.kernel.clone());
+        let maps = dataplane.with(|kernel| kernel.outcome_maps()).await;
         let (maps, left) = match maps.map(|maps| maps.and_then(|maps| maps.watched().map(|left| (maps, left)))) {
             Some(Ok(opened)) => opened,
             Some(Err(error)) => return self.problems.set(ABOUT, problem(&error)),
@@ -61,7 +63,8 @@ impl Watcher {
             if let Some(assignment) = &self.shown.borrow_and_update().told {
                 targets.follow(assignment);
             }
-            let mut result = targets.write(&maps).and(self.switch(&mut switches, targets.switches()).await);
+            let mut result =
+                targets.write(&maps).and(Self::switch(&dataplane, &mut switches, targets.switches()).await);
             let pause = match targets.switches() {
                 (_, true) => READ_EJECTING,
                 (true, _) => READ_WATCHING,
@@ -83,12 +86,15 @@ impl Watcher {
         }
     }
 
-    async fn switch(&self, current: &mut Option<(bool, bool)>, wanted: (bool, bool)) -> Result<(), KernelError> {
+    async fn switch(
+        dataplane: &Dataplane,
+        current: &mut Option<(bool, bool)>,
+        wanted: (bool, bool),
+    ) -> Result<(), KernelError> {
         if *current == Some(wanted) {
             return Ok(());
         }
-        let result =
-            self.kernel.lock().await.as_mut().map_or(Ok(()), |kernel| kernel.watch_backends(wanted.0, wanted.1));
+        let result = dataplane.with(move |kernel| kernel.watch_backends(wanted.0, wanted.1)).await.unwrap_or(Ok(()));
         *current = result.is_ok().then_some(wanted);
         match result {
             Err(KernelError::HostNotSet) => Ok(()),

@@ -33,6 +33,7 @@ pub mod netlink;
 mod netpolicy;
 mod observe;
 mod overlay;
+pub mod owner;
 mod packet_socket;
 mod repair;
 pub mod replay;

@@ -14,7 +14,7 @@ use remuda_api::assignment::floating::Announcement;
 use remuda_throttle::Backoff;
 use tokio::sync::watch;
 
-use crate::dataplane::Dataplane;
+use crate::dataplane::{Dataplane, with_blocking};
 use crate::facts::Network;
 use crate::kernel::floating::{Link, NeighbourSocket, links};
 use crate::kernel::netlink::Netlink;
@@ -106,7 +106,7 @@ impl Step for HolderFollower {
         if current != self.followed {
             let mut moved = current.clone();
             moved.retain(|ip, holder| self.followed.get(ip) != Some(holder));
-            let followed = self.dataplane.with_blocking(move |kernel| kernel.follow_holders(&moved)).await;
+            let followed = with_blocking(&self.dataplane, move |kernel| kernel.follow_holders(&moved)).await;
             followed.transpose().map_err(|error| error.to_string())?;
             self.followed = current;
         }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::action::Node;
-use crate::dataplane::Dataplane;
+use crate::dataplane::{Dataplane, with_blocking};
 use crate::facts::{describe_network, underlay};
 use crate::handles::Agent;
 use crate::kernel::firewalld;
@@ -102,7 +102,7 @@ impl Follower {
         let interfaces = self.network.borrow().interfaces.clone();
         // Until then, the stored settings may be outdated, and the reconcile loop is about to apply the current ones.
         let is_set_up = self.shown.borrow().is_applied;
-        let applied = self.dataplane.with_blocking(move |kernel| {
+        let applied = with_blocking(&self.dataplane, move |kernel| {
             kernel.set_interfaces(interfaces)?;
             if is_set_up && let Some(defect) = kernel.repair_host()? {
                 tracing::info!("the host's network changed ({defect}); applied our configuration again");
@@ -164,7 +164,7 @@ pub(crate) struct Firewall(pub(crate) Dataplane);
 
 impl Step for Firewall {
     async fn run(&mut self) -> Outcome {
-        let Some(repaired) = self.0.with_blocking(|kernel| kernel.repair_firewall()).await else {
+        let Some(repaired) = with_blocking(&self.0, |kernel| kernel.repair_firewall()).await else {
             return Ok(Next::Done);
         };
         repaired.map(|()| Next::Wait).map_err(|error| error.to_string())
