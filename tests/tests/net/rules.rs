@@ -1,5 +1,7 @@
 //! What agents tell XDP of a port's clients and addresses: source ranges, policy `source`, external addresses.
 
+use std::net::Ipv4Addr;
+
 use anyhow::{Result, ensure};
 use aya::maps::{Array, LpmTrie, Map, MapData, lpm_trie::Key};
 use remuda_abi::addr::ip_be;
@@ -77,6 +79,31 @@ fn a_range_that_a_killed_agent_left_lets_nobody_in_when_the_port_gets_others() -
     publish(&pair, &[1], &only("192.0.2.128/26")?)?;
     assert!(ask_tcp(&pair.client(), &at_host_1()).is_err() && ranges.get(&left, 0).is_err());
     Ok(())
+}
+
+#[test]
+fn a_port_whose_ranges_do_not_fit_keeps_no_maglev_table() -> Result<()> {
+    let (pair, _mirror) = published(194, Xdp::Native)?;
+    let port = |id: u32, range_count: u32| -> Result<Action> {
+        let mut action = frontend(TCP, id, PORT, &[backend_id(2, 1), backend_id(2, 2)]);
+        if let Action::PutFrontend(frontend) = &mut action {
+            for n in 0..range_count {
+                frontend.settings.ranges.push(format!("{}/32", Ipv4Addr::from(0x0a00_0000 + n)).parse()?);
+            }
+        }
+        Ok(action)
+    };
+    // The first fills the map of ranges. Each of the others has its own table, and together they exceed the arena.
+    let mut actions = vec![port(100, 40_000)?];
+    for id in 101..200 {
+        actions.push(port(id, 1)?);
+    }
+    pair.agent(1, async |mut kernel| {
+        for action in &actions {
+            let error = kernel.apply(action, None).await.expect_err("the map of ranges is full").to_string();
+            assert!(error.starts_with("allow "), "{error}");
+        }
+    })
 }
 
 #[test]

@@ -163,6 +163,8 @@ struct Placed {
     old: Option<FrontendValue>,
     value: FrontendValue,
     ring: Arc<Ring>,
+    /// Why it must not be written. [`conclude`] then releases its new regions and its cell, after all placements.
+    failure: Option<KernelError>,
 }
 
 impl Placed {
@@ -215,6 +217,7 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
     let (mut at, mut keys, mut values) = (Vec::new(), Vec::new(), Vec::new());
     for (position, placed) in placed.iter().enumerate() {
         if let Ok(placed) = placed
+            && placed.failure.is_none()
             && !unowned.contains_key(&frontends[position].id)
         {
             at.push(position);
@@ -228,8 +231,8 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
     let (mut written, mut is_ring_changed, mut changed) = (written.into_iter(), false, BTreeSet::new());
     let mut results = Results::new();
     for (frontend, placed) in frontends.iter().zip(placed) {
-        let result = placed.and_then(|placed| {
-            let refused = unowned.remove(&frontend.id).map(Err);
+        let result = placed.and_then(|mut placed| {
+            let refused = placed.failure.take().or_else(|| unowned.remove(&frontend.id)).map(Err);
             let done = refused.or_else(|| written.next()).unwrap_or(Ok(()));
             let has_other_id = placed.old.is_some_and(|old| old.ring_slots > 0 && old.id != frontend.id);
             if has_other_id || placed.ring_left().is_some() {
@@ -258,7 +261,7 @@ fn conclude(
     if let Err(error) = written {
         // What was meant to be its new regions is nobody's.
         let was = placed.old.unwrap_or_default();
-        let new = Placed { old: Some(placed.value), value: was, ring: placed.ring };
+        let new = Placed { old: Some(placed.value), value: was, ring: placed.ring, failure: None };
         new.list_left().into_iter().for_each(|base| kernel.balance.lists.release(base, now));
         new.ring_left().into_iter().for_each(|base| kernel.balance.regions.release(base, now));
         if was.traffic != placed.value.traffic {
@@ -348,7 +351,10 @@ fn place(
             false => Table { region: (0, 0), ring: Arc::new(Ring::from_slots(Vec::new())), is_repeated: false },
         };
     (value.ring_base, value.ring_slots) = region;
-    (value.list_base, value.list_count) = place_list(kernel.balance, frontend, old, is_repeated, lists)?;
+    (value.list_base, value.list_count) = match place_list(kernel.balance, frontend, old, is_repeated, lists) {
+        Ok(list) => list,
+        Err(error) => return Ok(Placed { old, value, ring, failure: Some(error) }),
+    };
     // `locals::put` repeats this, and reports a failure.
     let _ = locals::prepare(kernel, frontend);
     // A port that passes to another service gets other rules, and no program must see half of each.
@@ -358,8 +364,8 @@ fn place(
         && (was.id == value.id || value.ring_slots == 0);
     value.generation = was.generation.wrapping_add(u32::from(!is_same_list || !is_same_ring));
     // Before the value says that it asks.
-    clients::allow(kernel, frontend.id, &frontend.settings.ranges)?;
-    Ok(Placed { old, value, ring })
+    let failure = clients::allow(kernel, frontend.id, &frontend.settings.ranges).err();
+    Ok(Placed { old, value, ring, failure })
 }
 
 /// The cell it has, or a cleared one. A count that cannot be kept is no reason to refuse a frontend.
