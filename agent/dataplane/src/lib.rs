@@ -19,6 +19,7 @@ mod counts;
 mod encryption;
 mod enforcement;
 mod error;
+mod filters;
 mod firewall;
 pub mod floating;
 mod growth;
@@ -45,7 +46,6 @@ pub mod wireguard;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
-use remuda_abi::names::program;
 use remuda_abi::next_hop::NextHop;
 use remuda_agent_model::observed::ObservedKernel;
 use remuda_agent_model::options::{FlowRates, Xdp};
@@ -199,28 +199,6 @@ impl Kernel {
             NameMaps::open(options.node_id)?.set_zone(None)?;
         }
         Ok(kernel)
-    }
-
-    /// Puts this agent's programs into the tc filters of the agent before it (Linux before 6.6; links were renewed
-    /// when the programs were loaded).
-    fn renew_filters(&mut self) -> Result<(), KernelError> {
-        if self.programs.has_tcx() {
-            return Ok(());
-        }
-        let uplinks = self.record.host.as_ref().map_or_else(Vec::new, |h| h.uplinks.clone());
-        for device in self.netlink.devices().attempt(|| "list devices")? {
-            if self.record.unhookable.contains(&device.index) {
-                continue;
-            }
-            if self.maps.endpoints.get(&device.index, 0).is_ok() {
-                self.programs.attach(program::ENDPOINT, &device)?;
-            }
-            if uplinks.contains(&device.name) || self.record.hooks.get(&device.name) == Some(&device.index) {
-                self.programs.attach(program::UPLINK_INGRESS, &device)?;
-                self.programs.attach(program::UPLINK_EGRESS, &device)?;
-            }
-        }
-        Ok(())
     }
 
     /// What the kernel holds now: devices, links, peers and routes are read each time. Of frontends and backends it
