@@ -139,5 +139,8 @@ fn forget(kernel: &mut LbState, vni: u32, key: FrontendKey) -> Result<(), Kernel
         None => drop(kernel.maps.frontends4.remove(&Raw(key_value(vni, key)))),
     }
     // Whoever writes it next does not know which backends it had.
-    former.map_or(Ok(()), |former| former.forget_clients(kernel, None))
+    if let Some(former) = former {
+        former.mark_clients(kernel, None);
+    }
+    clients::remove_stale(kernel)
 }

@@ -31,6 +31,7 @@ use super::keys::{key_value, twin};
 use super::locals::{self, Locals};
 use super::refusals::Refusals;
 use super::rings::Rings;
+use super::stale_clients::StaleClients;
 use super::tables::{Latest, Table, Tables};
 use super::values::{backend_value, flags_of, for_outside};
 use super::{adopt, clients, outbound, ports, state::LbState};
@@ -54,6 +55,7 @@ pub(crate) struct Balance {
     pub(super) xdp_ports: ports::XdpPorts,
     /// What maps RANGES4 and RANGES6 hold, also of frontends that are not held.
     pub(super) ranges: clients::Ranges,
+    pub(super) stale_clients: StaleClients,
     pub(super) locals: Locals,
     pub(crate) refusals: Refusals,
     /// When [`outbound::sweep`] last ran.
@@ -77,6 +79,7 @@ impl Balance {
             ring_slots_max,
             xdp_ports: ports::XdpPorts::open(maps)?,
             ranges: clients::observed_ranges(maps),
+            stale_clients: StaleClients::default(),
             locals: Locals::default(),
             refusals: Refusals::default(),
             swept_at: None,
@@ -247,6 +250,7 @@ fn put_at_once(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results,
         raise_ring_generation(kernel)?;
         drop_former_owners(kernel, &changed)?;
     }
+    clients::remove_stale(kernel)?;
     Ok(results)
 }
 
@@ -322,6 +326,7 @@ pub(crate) fn remove_frontends(kernel: &mut LbState, keys: &[FrontendKey]) -> Re
         }
     }
     drop_former_owners(kernel, &outside)?;
+    clients::remove_stale(kernel)?;
     Ok(results)
 }
 

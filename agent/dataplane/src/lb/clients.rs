@@ -15,6 +15,7 @@ use remuda_abi::policy::{Affinity, AffinityKey, ROUTED_CLIENTS_ID, RangeKey, ran
 use remuda_agent_model::action::{Frontend, FrontendKey};
 
 use super::held::Held;
+use super::stale_clients::StaleClients;
 use super::state::LbState;
 use crate::bpf::entries::{be, gone, ip_of};
 use crate::bpf::mapped::Mapped;
@@ -98,21 +99,17 @@ impl Former {
     }
 
     /// Its id, or those of its backends, may come to mean another one.
-    pub(super) fn forget_clients(&self, kernel: &mut LbState, now: Option<&Frontend>) -> Result<(), KernelError> {
-        if !self.has_lost_keepers {
-            return Ok(());
+    /// The next [`remove_stale`] removes the clients.
+    pub(super) fn mark_clients(&self, kernel: &mut LbState, now: Option<&Frontend>) {
+        if self.has_lost_keepers {
+            let stay = now.filter(|now| now.id == self.id).map_or(&[][..], keepers);
+            kernel.balance.stale_clients.add(self.id, self.key, stay);
         }
-        let stay = now.filter(|now| now.id == self.id).map_or(&[][..], keepers);
-        if !self.key.is_inside() {
-            let is_stale =
-                |client: ClientKey, backend_id| client.frontend_id() == self.id && !stay.contains(&backend_id);
-            forget_outside(kernel.maps.clients.map().fd(), is_stale)?;
-        }
-        forget_inside(kernel, self.id, self.key, stay)
     }
 }
 
 /// After a frontend was written or removed: nobody is let in or remembered but as it says `now`.
+/// The batch must end with [`remove_stale`].
 pub(super) fn forget(kernel: &mut LbState, was: Option<Former>, now: Option<&Frontend>) -> Result<(), KernelError> {
     if let Some(now) = now {
         // If it has moved to another key, its successor at the old one has just removed its ranges.
@@ -125,7 +122,8 @@ pub(super) fn forget(kernel: &mut LbState, was: Option<Former>, now: Option<&Fro
     if now.is_none_or(|now| now.id != was.id) && kernel.balance.held.frontend_of_id(was.id).is_none() {
         allow_only(kernel, was.id, &[])?;
     }
-    was.forget_clients(kernel, now)
+    was.mark_clients(kernel, now);
+    Ok(())
 }
 
 /// Forgets ranges that no frontend asks for, and outside clients that lead to no backend of their frontend: an agent that was
@@ -197,23 +195,25 @@ where
     lpm_trie::Key::new(range_prefix_len(bits.into()), Raw(RangeKey { frontend_id, client_ip_be }))
 }
 
-/// Forgets the endpoints that are with backends that serve this frontend no more; its id, or theirs, may come to mean another one.
-fn forget_inside(kernel: &mut LbState, frontend_id: u32, of: FrontendKey, serving: &[u32]) -> Result<(), KernelError> {
-    // Ports of one VIP share its id.
-    let is_its = |port_be: u16| match of {
-        FrontendKey::VipPort { port, .. } => port_be == port.to_be(),
-        FrontendKey::Vip(_) => port_be == 0,
-        FrontendKey::Published { .. } | FrontendKey::HostPort { .. } | FrontendKey::External { .. } => true,
-    };
-    let entries = kernel.maps.affinity.iter().flatten();
-    let is_stale = |key: &AffinityKey, held: &Affinity| {
-        key.frontend_id == frontend_id && is_its(key.port_be) && !serving.contains(&held.backend_id)
-    };
-    let stale: Vec<_> = entries.filter(|(key, held)| is_stale(&key.0, &held.0)).map(|(key, _)| key).collect();
-    for key in stale {
-        gone(kernel.maps.affinity.remove(&key))
-            .attempt(|| format!("remove a client entry of frontend {frontend_id}"))?;
+/// Removes the clients that were marked as stale, in one scan of each map. After an error they stay marked.
+pub(super) fn remove_stale(kernel: &mut LbState) -> Result<(), KernelError> {
+    let stale = &kernel.balance.stale_clients;
+    if stale.is_empty() {
+        return Ok(());
     }
+    if stale.has_outside() {
+        let is_stale = |client: ClientKey, backend_id: u32| stale.contains(client.frontend_id(), None, backend_id);
+        forget_outside(kernel.maps.clients.map().fd(), is_stale)?;
+    }
+    let entries = kernel.maps.affinity.iter().flatten();
+    let is_stale =
+        |key: &AffinityKey, held: &Affinity| stale.contains(key.frontend_id, Some(key.port_be), held.backend_id);
+    let keys: Vec<_> = entries.filter(|(key, held)| is_stale(&key.0, &held.0)).map(|(key, _)| key).collect();
+    for key in keys {
+        let what = || format!("remove a client entry of frontend {}", key.0.frontend_id);
+        gone(kernel.maps.affinity.remove(&key)).attempt(what)?;
+    }
+    kernel.balance.stale_clients = StaleClients::default();
     Ok(())
 }
 

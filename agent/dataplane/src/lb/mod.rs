@@ -20,6 +20,7 @@ mod ports;
 pub mod refusals;
 pub(crate) mod rescues;
 mod rings;
+mod stale_clients;
 pub(crate) mod state;
 mod tables;
 mod values;
