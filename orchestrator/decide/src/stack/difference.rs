@@ -73,8 +73,9 @@ fn opened_ports(old: Option<&Service>, new: &Service) -> Vec<Port> {
         };
         ports.map(view).collect()
     };
-    let before = old.map(published).unwrap_or_default();
-    published(new).into_iter().filter(|port| !before.contains(port)).collect()
+    let key = |port: &Port| (port.published, port.target, port.protocol, port.mode as u8, port.host_ip.clone());
+    let before: BTreeSet<_> = old.map(published).unwrap_or_default().iter().map(key).collect();
+    published(new).into_iter().filter(|port| !before.contains(&key(port))).collect()
 }
 
 /// What differs between two services, `scale` first.
@@ -130,7 +131,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use remuda_api::spec::{PortSpec, ServiceMode, ServiceSpec};
+    use remuda_api::spec::{PortSpec, PublishMode, ServiceMode, ServiceSpec};
     use serde_json::json;
 
     use super::*;
@@ -201,6 +202,23 @@ mod tests {
         ];
         assert_eq!(found, expected);
         assert!(changes[0].replaces_containers, "another user is another program");
+    }
+
+    #[test]
+    fn a_port_is_opened_if_it_is_new_or_published_in_another_way() {
+        let port = |published| PortSpec { target: 80, published: Some(published), ..PortSpec::default() };
+        let with = |ports| spec(&[("web", ServiceSpec { ports, ..web("1", 80) })]);
+        let (held, _) = planned(&fleet(), &with((80..84).map(port).collect()), false);
+        let wanted = vec![
+            port(80),
+            PortSpec { target: 8080, ..port(81) },
+            PortSpec { mode: PublishMode::Host, ..port(82) },
+            PortSpec { host_ip: Some("127.0.0.1".into()), ..port(83) },
+            port(84),
+        ];
+        let (_, changes) = planned(&held, &with(wanted), false);
+        let opened: Vec<u16> = changes[0].opened_ports.iter().filter_map(|port| port.published).collect();
+        assert_eq!(opened, [81, 82, 83, 84]);
     }
 
     #[test]
