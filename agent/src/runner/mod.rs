@@ -8,7 +8,6 @@ mod step;
 mod tests;
 mod trigger;
 
-use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::{Path, PathBuf};
@@ -16,6 +15,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use remuda_sys::supervise::panic_message;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -161,11 +161,6 @@ async fn supervise(name: &'static str, may_end: bool, work: BoxFuture<'static, a
         sleep(CAUSE_WAIT).await;
         health.fail(format!("the task `{name}` ended unexpectedly"));
     }
-}
-
-fn panic_message(panic: &(dyn Any + Send)) -> &str {
-    let formatted = panic.downcast_ref::<String>().map(String::as_str);
-    formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 /// Runs `work` on a blocking thread as part of the calling task: its panic is the task's, and leaving waits for it.

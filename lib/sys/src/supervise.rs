@@ -3,6 +3,7 @@
 //! Only a panic is a failure: a task may return or be dropped at any time. Tasks that it spawns are not supervised.
 //! No destructor runs at the exit, so the process must be able to recover as it does from SIGKILL.
 
+use std::any::Any;
 use std::future::poll_fn;
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,12 +17,17 @@ pub fn task(name: &'static str, work: impl Future<Output = ()> + Send) -> impl F
 /// Like [`task`], for the body of a thread.
 pub fn call<T>(name: &str, work: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
-        let formatted = panic.downcast_ref::<String>().map(String::as_str);
-        let message = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        let message = panic_message(panic.as_ref());
         // `eprintln!` would panic if the output is closed, and the process would continue.
         let _ = writeln!(io::stderr(), "error: the task `{name}` panicked: {message}");
         std::process::exit(1)
     })
+}
+
+/// The text of a caught panic.
+pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 #[cfg(test)]
