@@ -26,20 +26,15 @@ impl Kernel {
             };
             return Ok(frontends.iter().map(&mut put).collect());
         }
-        let mut results = balance::put_frontends(&mut self.lb(), frontends)?;
-        loop {
-            let is_waiting = |at: &usize| matches!(results[*at], Err(KernelError::Refused { map: map::RINGS, .. }));
-            let waiting: Vec<usize> = (0..results.len()).filter(is_waiting).collect();
-            let again: Vec<&Frontend> = waiting.iter().map(|at| frontends[*at]).collect();
-            let Some(slots) = self.wanted_ring_slots(&again) else { return Ok(results) };
+        let results = balance::put_frontends(&mut self.lb(), frontends)?;
+        balance::retry_without_room(frontends, results, |waiting| {
+            let Some(slots) = self.wanted_ring_slots(waiting) else { return Ok(None) };
             if let Err(error) = self.grow_rings(slots) {
                 tracing::warn!(%error, "cannot enlarge the map of Maglev tables; trying again with the next change");
-                return Ok(results);
+                return Ok(None);
             }
-            for (at, result) in waiting.into_iter().zip(balance::put_frontends(&mut self.lb(), &again)?) {
-                results[at] = result;
-            }
-        }
+            balance::put_frontends(&mut self.lb(), waiting).map(Some)
+        })
     }
 
     /// The next size of the map, if it must and may grow. With half of it free, all tables can change at once when a host dies.

@@ -189,18 +189,30 @@ impl Placed {
 /// that found none are tried again while others make room.
 pub(crate) fn put_frontends(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<Results, KernelError> {
     frontends.iter().for_each(|frontend| kernel.balance.held.note_forwarding(frontend));
-    let mut results = note_host_backends(kernel).and_then(|()| put_at_once(kernel, frontends))?;
-    let found_no_room =
-        |result: &Result<(), KernelError>| matches!(result, Err(KernelError::Refused { map: map::RINGS, .. }));
+    let results = note_host_backends(kernel).and_then(|()| put_at_once(kernel, frontends))?;
     let mut tried = frontends.len();
-    loop {
-        let again: Vec<usize> = (0..results.len()).filter(|at| found_no_room(&results[*at])).collect();
-        if again.is_empty() || again.len() >= tried {
-            return Ok(results);
+    retry_without_room(frontends, results, |waiting| {
+        if waiting.is_empty() || waiting.len() >= tried {
+            return Ok(None);
         }
-        tried = again.len();
-        let some: Vec<&Frontend> = again.iter().map(|at| frontends[*at]).collect();
-        for (at, result) in again.into_iter().zip(put_at_once(kernel, &some)?) {
+        tried = waiting.len();
+        put_at_once(kernel, waiting).map(Some)
+    })
+}
+
+/// Passes the frontends that map RINGS rejected to `retry` and merges its results, until it returns `None`.
+/// The list may be empty.
+pub(crate) fn retry_without_room(
+    frontends: &[&Frontend],
+    mut results: Results,
+    mut retry: impl FnMut(&[&Frontend]) -> Result<Option<Results>, KernelError>,
+) -> Result<Results, KernelError> {
+    loop {
+        let is_waiting = |at: &usize| matches!(results[*at], Err(KernelError::Refused { map: map::RINGS, .. }));
+        let positions: Vec<usize> = (0..results.len()).filter(is_waiting).collect();
+        let waiting: Vec<&Frontend> = positions.iter().map(|at| frontends[*at]).collect();
+        let Some(retried) = retry(&waiting)? else { return Ok(results) };
+        for (at, result) in positions.into_iter().zip(retried) {
             results[at] = result;
         }
     }
