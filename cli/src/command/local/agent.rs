@@ -83,8 +83,9 @@ pub struct HostArgs {
     #[arg(long, value_name = "SOCKET|none", value_parser = docker_socket)]
     pub docker: Option<String>,
     /// Size of each connection tracking table. External connections and those of virtual machines in containers have
-    /// separate tables, as do IPv4 and IPv6. A full table evicts closed and half-open connections, but no open TCP
-    /// connection [default: 16384 per GiB of memory]
+    /// separate tables, as do IPv4 and IPv6. A full table evicts closed, half-open and abandoned connections and UDP
+    /// flows. As a last resort, it evicts connections whose entry was recovered, and idle or half-closed ones of
+    /// virtual machines [default: 16384 per GiB of memory]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1024..=16_777_216))]
     pub conntrack_max: Option<u32>,
     /// Rate limit for new external connections to one published port, per second and CPU core; excess connections are
