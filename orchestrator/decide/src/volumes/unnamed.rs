@@ -23,6 +23,7 @@ use crate::state::{Container, DataLocation, DataUsage, ReplicaData, Service, Sta
 pub(crate) use records::disposable_paths;
 pub use records::{DISPOSABLE_LABEL, describe, is_disposable};
 use records::{bind_sources, has_run, is_gone, report, store};
+pub use siblings::without_sibling_data;
 
 /// The records of a service's replicas with this [`Container::seat`], or of all if `ordinal` is 0.
 fn of_service<'a>(

@@ -12,7 +12,8 @@ use remuda_api::names::container_name;
 
 use super::of_service;
 use super::records::{
-    DISPOSABLE_LABEL, belongs_to, bind_sources, describe, has_files_of, is_disposable, is_gone, outage, report, store,
+    DISPOSABLE_LABEL, belongs_to, bind_sources, describe, has_files_of, has_run, is_disposable, is_gone, outage,
+    report, store,
 };
 use crate::placement::place::{self, Candidate, Wish};
 use crate::replicas::sidekicks;
@@ -63,6 +64,19 @@ fn sources<'a>(state: &'a State, service: &'a Service, replica: u32) -> Vec<Sour
     let binds = bind_sources(service, &service.spec, replica);
     let kept = binds.filter(|(mount, _)| DataSource::is_tracked(mount) && !is_disposable(&service.spec, &mount.target));
     kept.filter_map(source).collect()
+}
+
+/// A container that has started on an empty bind source, and the data that a sibling has at that path on another host.
+pub fn without_sibling_data<'a>(state: &'a State, service: &'a Service) -> Option<(&'a Container, &'a DataLocation)> {
+    for container in state.containers_of(service.id).filter(|one| one.is_staying() && has_run(state, one)) {
+        for location in sources(state, service, container.replica()).into_iter().flat_map(|source| source.locations) {
+            let is_empty = report(state, container.node_id, &location.source).is_some_and(|found| !found.has_data);
+            if is_empty && has_files_of(state, location, location.node_id) {
+                return Some((&**container, location));
+            }
+        }
+    }
+    None
 }
 
 /// The hosts of the containers that `container` replaces, and the one with the replica's anonymous volumes.

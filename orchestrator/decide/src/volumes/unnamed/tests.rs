@@ -261,6 +261,24 @@ fn a_replica_that_was_placed_before_the_data_existed_starts_and_fails_over() {
 }
 
 #[test]
+fn a_replica_on_an_empty_bind_source_is_found_while_only_a_sibling_has_data() {
+    let mut state = ready_hosts(3);
+    deploy(&mut state, &[("db", one_per_host(2))], false);
+    settle(&mut state);
+    let (first, other) = (state.containers["s-db-1"].node_id, state.containers["s-db-2"].node_id);
+    // The last two rows are a directory that its application has emptied, and a replica with files of its own.
+    for (first_has_data, other_has_data, is_found) in
+        [(false, false, false), (true, false, true), (false, false, false), (true, true, false)]
+    {
+        report_source(&mut state, first, PATH, "disk", first_has_data);
+        report_source(&mut state, other, PATH, "other", other_has_data);
+        let found = without_sibling_data(&state, state.service("s", "db").expect("deployed"));
+        let hosts = found.map(|(container, location)| (container.node_id, location.node_id));
+        assert_eq!(hosts, is_found.then_some((other, first)), "{first_has_data} {other_has_data}");
+    }
+}
+
+#[test]
 fn empty_disposable_and_global_data_is_not_recorded() {
     let service_labels = [(DISPOSABLE_LABEL.to_owned(), "/cache, /data/".to_owned())].into();
     let disposable = ServiceSpec { service_labels, ..writer(1, PATH) };
