@@ -99,7 +99,7 @@ kinds! {
         VolumeMissing = "volume-missing";
         /// Warning: the host of a volume is dead, and another host has a copy with the same ID, as a cloned machine does.
         VolumeCopyFound = "volume-copy-found";
-        /// Warning: a replica has started without the data of a bind mount or an anonymous volume. It ends when that data is deleted or declared disposable.
+        /// Warning: a replica has started without the data of a bind mount or an anonymous volume. It ends when that data is deleted or declared disposable. If the data is another replica's, it also ends when the replica writes its own.
         DataLeftBehind = "data-left-behind";
         /// Warning: a container with `on_partition: stop_after` was replaced, and its dead host has not confirmed that it stopped.
         SecondCopyPossible = "second-copy-possible";

@@ -48,6 +48,20 @@ fn check_left_behind(state: &State, is_visible: &dyn Fn(&str) -> bool, findings:
 fn check_bind_sources(state: &State, is_visible: &dyn Fn(&str) -> bool, findings: &mut Findings) {
     let with_mounts = state.services.values().filter(|one| !one.removing && !one.spec.engine.mounts.is_empty());
     for service in with_mounts.filter(|service| is_visible(&service.stack)) {
+        if let Some((container, location)) = unnamed::without_sibling_data(state, service) {
+            let (path, replica) = (service.path(), replica_name(&container.name));
+            let message = format!(
+                "{replica} has started without the data that another replica has in {} on {}",
+                unnamed::describe(location),
+                location.host
+            );
+            let fix = format!(
+                "share or copy that directory, or keep the replicas on one host; for a cache, list its path in the \
+                 label {}",
+                unnamed::DISPOSABLE_LABEL
+            );
+            findings.add(ProblemKind::DataLeftBehind, Warning, &path, &message, fix).part(replica);
+        }
         let Some(location) = unnamed::missing_data(state, service).next() else { continue };
         let (path, host) = (service.path(), &location.host);
         let message = format!("its data in {} is missing on {host}", unnamed::describe(location));
