@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use remuda_api::link::{HostVolume, VolumeInventory};
+use remuda_api::engine::Mount;
+use remuda_api::link::{DataSource, HostVolume, VolumeInventory};
 use remuda_api::resource::HostState;
 use remuda_decide::state::{DataLocation, DataUsage, Leftover, Live, Node, ReplicaData, State, Volume};
 
@@ -30,6 +31,22 @@ fn data_that_stayed_behind_is_reported_while_its_service_exists() {
     assert_eq!(problems(&state), ["data-left-behind:stack0/web1:h2"]);
     data.removed_ms = Some(1);
     state.replica_data.insert("stack0-web1-1".into(), Arc::new(data));
+    assert_eq!(problems(&state), [""; 0]);
+}
+
+#[test]
+fn a_replica_on_an_empty_bind_source_is_reported_until_it_has_data() {
+    let (mut state, mut data, mut location) = (fleet(2, 1), ReplicaData::default(), DataLocation::default());
+    let mount = Mount { kind: "bind".into(), source: "/srv/db".into(), target: "/data".into(), ..Mount::default() };
+    Arc::make_mut(state.services.get_mut(&1).expect("a service")).spec.engine.mounts = vec![mount];
+    // Replica 2 runs on h1, and replica 1 on h2.
+    (location.source, location.node_id, location.host) = ("/srv/db".into(), 1, "h1".into());
+    (data.stack, data.service, data.replica, data.locations) = ("stack0".into(), "web1".into(), 2, vec![location]);
+    state.replica_data.insert("stack0-web1-2".into(), Arc::new(data));
+    node(&mut state, 1).facts.data_sources = vec![DataSource::new("/srv/db", "disk1", true)];
+    node(&mut state, 2).facts.data_sources = vec![DataSource::new("/srv/db", "disk2", false)];
+    assert_eq!(problems(&state), ["data-left-behind:stack0/web1:stack0-web1-1"]);
+    node(&mut state, 2).facts.data_sources[0].has_data = true;
     assert_eq!(problems(&state), [""; 0]);
 }
 
