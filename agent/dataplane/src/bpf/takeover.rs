@@ -76,7 +76,7 @@ impl Takeover {
     pub(crate) fn finish(self) -> Result<(), KernelError> {
         let is_of_flows = |change: &&Change| {
             let is_conntrack = FLOW_MAPS.contains(&change.name) || FLOW_MAPS6.contains(&change.name);
-            (is_conntrack || change.name == map::HANDOVER || change.wanted.kind == MapType::LruHash)
+            (is_conntrack || change.wanted.kind == MapType::LruHash)
                 && fate(change.found, change.wanted) == Fate::Copied
         };
         self.changes.iter().filter(is_of_flows).for_each(|change| self.tell(change, BPF_NOEXIST));

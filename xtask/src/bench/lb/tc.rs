@@ -19,7 +19,7 @@ use crate::bench::report::{Report, median};
 const CLIENTS: u16 = 10_000;
 /// Of each client: a SYN, by which policy `source` gets to know it, and those of which the median is one.
 const PACKETS: usize = 5;
-const IDLE: &str = "unanswered";
+pub const IDLE: &str = "unanswered";
 
 const ROWS: [(&str, &[Feature]); 5] = [
     ("default", &[]),
