@@ -99,10 +99,10 @@ fn found(name: &str, key: &[u8], value: &[u8], names: &Names, tuples: &[Tuple]) 
         map::VIPUSERS if read::<u32>(value)? == 0 => "it has had no flows that use per-packet NAT".to_owned(),
         map::VIPUSERS => "it may have flows that use per-packet NAT".to_owned(),
         map::OUTBOUND4 => "this is a reply to an outbound connection that used the port first".to_owned(),
-        map::HANDOVER | map::HANDOVER_RECENT if read::<u32>(value)? & HANDOVER_OF_HOST == 0 => {
+        map::HANDOVER_OPEN | map::HANDOVER if read::<u32>(value)? & HANDOVER_OF_HOST == 0 => {
             "the connection began after the service took the port".to_owned()
         }
-        map::HANDOVER | map::HANDOVER_RECENT => "the connection belongs to another program of this host".to_owned(),
+        map::HANDOVER_OPEN | map::HANDOVER => "the connection belongs to another program of this host".to_owned(),
         map::RESCUES4 => rescue(read(key)?, &read(value)?),
         map::OUTCOMES => outcomes(key, Some(value), names)?,
         map::NODES => format!("{} is a peer: {}", tunnel_ip(key, names)?, names.host(read::<Node>(value)?.node_id)),
@@ -138,8 +138,8 @@ fn missing(name: &str, key: &[u8], names: &Names) -> Option<String> {
         map::OWN4 => format!("no published port is served at {} on this host", address(read(key)?)),
         map::CLIENTS | map::AFFINITY => "the client has no affinity entry".to_owned(),
         map::OUTBOUND4 => "this is not a reply to an outbound connection".to_owned(),
-        map::HANDOVER => "the connection is not recorded as an open one".to_owned(),
-        map::HANDOVER_RECENT => "the connection is older than the handover of its port".to_owned(),
+        map::HANDOVER => "the connection is not among the recent ones".to_owned(),
+        map::HANDOVER_OPEN => "the connection is older than the handover of its port".to_owned(),
         map::RESCUES4 => "the address has no failover entry".to_owned(),
         map::OUTCOMES => outcomes(key, None, names)?,
         map::NATIVE_PEERS => format!("{} cannot be reached natively", tunnel_ip(key, names)?),
@@ -179,10 +179,8 @@ fn written(name: &str, key: &[u8], value: &[u8], names: &Names) -> Option<String
         map::VIPFLOWS4 => format!("records: {}", vip_flow::<u32>(&read(key)?, &read(value)?, names)),
         map::VIPFLOWS6 => format!("records: {}", vip_flow::<Ip6>(&read(key)?, &read(value)?, names)),
         map::CLIENTS | map::AFFINITY => format!("records the client's affinity to {}", last_backend(value, names)?),
-        map::HANDOVER_RECENT if read::<u32>(value)? == 0 => {
-            "records that the connection belongs to the service".to_owned()
-        }
-        map::HANDOVER_RECENT => "records that the connection belongs to another program of this host".to_owned(),
+        map::HANDOVER if read::<u32>(value)? == 0 => "records that the connection belongs to the service".to_owned(),
+        map::HANDOVER => "records that the connection belongs to another program of this host".to_owned(),
         map::VIPUSERS => "records that it has flows that use per-packet NAT".to_owned(),
         _ => return None,
     })

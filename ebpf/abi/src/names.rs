@@ -65,9 +65,9 @@ pub mod map {
     /// Hash: [`crate::flow::FlowKey`] of the reply to an outbound flow whose source port is now published -> u32 (1).
     pub const OUTBOUND4: &str = "OUTBOUND4";
     /// Hash: [`crate::handover::HandoverKey`] -> u32, 1 = the connection belongs to the host's stack.
-    pub const HANDOVER: &str = "HANDOVER";
+    pub const HANDOVER_OPEN: &str = "HANDOVER_OPEN";
     /// LRU hash: the same for recent connections, with [`crate::handover::HANDOVER_CLOSED`].
-    pub const HANDOVER_RECENT: &str = "HANDOVER_RECENT";
+    pub const HANDOVER: &str = "HANDOVER";
     /// Array of [`crate::flow::VIP_USERS`]: endpoint id modulo that -> u32, 1 = has had VIPFLOWS4 entries.
     pub const VIPUSERS: &str = "VIPUSERS";
     /// Hash: network namespace cookie (u64) -> [`crate::socket::SocketEndpoint`].
@@ -203,8 +203,8 @@ pub mod map {
         ORIGINALS4,
         VIPFLOWS4,
         OUTBOUND4,
+        HANDOVER_OPEN,
         HANDOVER,
-        HANDOVER_RECENT,
         VIPUSERS,
         NETNS,
         SEEN,

@@ -148,7 +148,8 @@ pub fn update<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
     true
 }
 
-/// Overwrites or adds an entry of an index. It has room, because it has at most one entry for each conntrack entry.
+/// Overwrites or adds an entry of an index. It evicts nothing, because each conntrack entry takes its own along, and the
+/// agent deletes those that a race or a migration has left.
 #[inline(always)]
 pub fn set_index<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
     update(key, entry) || E::map().insert(key, entry, 0).is_ok()

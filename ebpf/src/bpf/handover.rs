@@ -9,21 +9,21 @@ use aya_ebpf::{
     btf_maps::{HashMap, LruHashMap},
     macros::btf_map,
 };
-use remuda_abi::handover::{HANDOVER_CLOSED, HANDOVER_MAX, HANDOVER_OF_HOST, HANDOVER_RECENT_MAX, HandoverKey};
+use remuda_abi::handover::{HANDOVER_CLOSED, HANDOVER_MAX, HANDOVER_OF_HOST, HANDOVER_OPEN_MAX, HandoverKey};
 use remuda_ebpf::tables::HandoverTables;
 
 /// Open connection -> its owner. Written by the programs; full: the connection is only in the other map.
 #[btf_map]
-static HANDOVER: HashMap<HandoverKey, u32, HANDOVER_MAX, LAZY> = HashMap::new();
+static HANDOVER_OPEN: HashMap<HandoverKey, u32, HANDOVER_OPEN_MAX, LAZY> = HashMap::new();
 /// Connection -> its owner. Written by the programs; full: the least recently used goes.
 #[btf_map]
-static HANDOVER_RECENT: LruHashMap<HandoverKey, u32, HANDOVER_RECENT_MAX> = LruHashMap::new();
+static HANDOVER: LruHashMap<HandoverKey, u32, HANDOVER_MAX> = LruHashMap::new();
 
 impl HandoverTables for Maps {
     #[inline(always)]
     fn is_of_host(&self, key: &HandoverKey) -> Option<bool> {
         // SAFETY: copied at once.
-        unsafe { HANDOVER.get(key).or_else(|| HANDOVER_RECENT.get(key)) }.map(|owner| *owner & HANDOVER_OF_HOST != 0)
+        unsafe { HANDOVER.get(key).or_else(|| HANDOVER_OPEN.get(key)) }.map(|owner| *owner & HANDOVER_OF_HOST != 0)
     }
     #[inline(always)]
     fn set_of_host(&self, key: &HandoverKey, is_of_host: bool) {
@@ -32,11 +32,11 @@ impl HandoverTables for Maps {
     #[inline(always)]
     fn keep_open(&self, key: &HandoverKey) {
         // SAFETY: copied at once.
-        if HANDOVER.get_ptr(key).is_none()
-            && let Some(owner) = unsafe { HANDOVER_RECENT.get(key) }
+        if HANDOVER_OPEN.get_ptr(key).is_none()
+            && let Some(owner) = unsafe { HANDOVER.get(key) }
             && *owner & HANDOVER_CLOSED == 0
         {
-            let _ = HANDOVER.insert(key, owner, 0);
+            let _ = HANDOVER_OPEN.insert(key, owner, 0);
         }
     }
     #[inline(always)]
@@ -48,6 +48,6 @@ impl HandoverTables for Maps {
 #[inline(always)]
 fn set_recent(key: &HandoverKey, value: u32) {
     // ORDER: a reader on another CPU finds the connection in one of the maps.
-    lru::remember(&HANDOVER_RECENT, key, &value);
-    let _ = HANDOVER.remove(key);
+    lru::remember(&HANDOVER, key, &value);
+    let _ = HANDOVER_OPEN.remove(key);
 }

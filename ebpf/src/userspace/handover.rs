@@ -23,10 +23,10 @@ impl HandoverTables for Model {
 
 impl<S: Source> HandoverTables for Live<S> {
     fn is_of_host(&self, key: &HandoverKey) -> Option<bool> {
-        let owner: Option<u32> = self.get(map::HANDOVER, key).or_else(|| self.get(map::HANDOVER_RECENT, key));
+        let owner: Option<u32> = self.get(map::HANDOVER, key).or_else(|| self.get(map::HANDOVER_OPEN, key));
         owner.map(|owner| owner & HANDOVER_OF_HOST != 0)
     }
     fn set_of_host(&self, key: &HandoverKey, is_of_host: bool) {
-        self.set(map::HANDOVER_RECENT, key, &u32::from(is_of_host));
+        self.set(map::HANDOVER, key, &u32::from(is_of_host));
     }
 }

@@ -100,7 +100,7 @@ impl Maps {
             originals4: open(ebpf, map::ORIGINALS4)?,
             vipflows4: open(ebpf, map::VIPFLOWS4)?,
             outbound4: open(ebpf, map::OUTBOUND4)?,
-            handover: [open(ebpf, map::HANDOVER)?, open(ebpf, map::HANDOVER_RECENT)?],
+            handover: [open(ebpf, map::HANDOVER_OPEN)?, open(ebpf, map::HANDOVER)?],
             conntrack6: open(ebpf, map::CONNTRACK6)?,
             originals6: open(ebpf, map::ORIGINALS6)?,
             vipflows6: open(ebpf, map::VIPFLOWS6)?,

@@ -24,24 +24,24 @@ pub(super) fn step(frontend_flags: u16) -> Option<PortHandover> {
     PortHandover::ALL.into_iter().find(|step| flags(*step) == frontend_flags & FRONTEND_HANDOVER)
 }
 
-/// Removes what an earlier handover recorded for the ports whose handover starts now. Connections between the two were
-/// not recorded, and may have reused those addresses.
+/// If a handover starts, removes what finished ones have recorded. Connections since then were not recorded, and may
+/// have reused those addresses.
 pub(super) fn clear_stale(kernel: &mut LbState, frontends: &[&Frontend]) -> Result<(), KernelError> {
     let tcp_port = |key| bit_of(key).filter(|(protocol, _)| *protocol == PROTO_TCP).map(|(_, port)| port);
     let sharing = frontends.iter().filter(|frontend| frontend.settings.port_handover.is_some());
-    let mut ports: BTreeSet<u16> = sharing.filter_map(|frontend| tcp_port(frontend.key)).collect();
-    if !ports.is_empty() {
-        // The keys do not tell apart two frontends that have the same number at different addresses.
-        for port in kernel.balance.held.flagged(FRONTEND_HANDOVER).into_iter().filter_map(tcp_port) {
-            ports.remove(&port);
-        }
-    }
+    let ports: BTreeSet<u16> = sharing.filter_map(|frontend| tcp_port(frontend.key)).collect();
     if ports.is_empty() {
+        return Ok(());
+    }
+    // The keys do not tell apart two frontends that have the same number at different addresses.
+    let running: BTreeSet<u16> =
+        kernel.balance.held.flagged(FRONTEND_HANDOVER).into_iter().filter_map(tcp_port).collect();
+    if ports.is_subset(&running) {
         return Ok(());
     }
     for map in &mut kernel.maps.handover {
         let recorded: Vec<_> = map.keys().flatten().collect();
-        for key in recorded.iter().filter(|key| ports.contains(&u16::from_be(key.0.dst_port_be))) {
+        for key in recorded.iter().filter(|key| !running.contains(&u16::from_be(key.0.dst_port_be))) {
             gone(map.remove(key)).attempt(|| "remove a connection of an earlier port handover")?;
         }
     }

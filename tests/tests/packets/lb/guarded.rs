@@ -175,7 +175,7 @@ fn during_a_handover_an_idle_connection_outlives_twenty_tables_of_closed_and_hal
     const SIZE: u16 = 256;
     const FIN: u8 = 0x01;
     const ACK: u8 = 0x10;
-    let mut d = Datapath::load_with(&[map::HANDOVER, map::HANDOVER_RECENT].map(|name| (name, u32::from(SIZE))));
+    let mut d = Datapath::load_with(&[map::HANDOVER_OPEN, map::HANDOVER].map(|name| (name, u32::from(SIZE))));
     set_flags(&mut d, FRONTEND_UNKNOWN_TO_HOST);
     let uplink = Entry { ifindex: d.at.uplink, mark: 0 };
     let mut is_served = |port: u16, flags: &[u8]| {
