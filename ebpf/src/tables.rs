@@ -134,8 +134,10 @@ pub trait HandoverTables {
     fn is_of_host(&self, key: &HandoverKey) -> Option<bool>;
     fn set_of_host(&self, key: &HandoverKey, is_of_host: bool);
     /// Protects a recorded connection from eviction, unless it is closed. Only the kernel's tables evict.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn keep_open(&self, _key: &HandoverKey) {}
     /// Records a connection that its client has closed, and that may be evicted.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
     fn set_closed(&self, key: &HandoverKey, is_of_host: bool) {
         self.set_of_host(key, is_of_host);
     }
