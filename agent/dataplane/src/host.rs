@@ -9,6 +9,7 @@ pub(crate) mod full_mtu;
 mod host6;
 mod mss;
 pub(crate) mod namespaces;
+mod offloads;
 mod protection;
 mod sources;
 pub(crate) mod state;
@@ -103,6 +104,7 @@ pub(crate) fn remove(kernel: &mut HostState) -> Result<(), KernelError> {
         kernel.record.hooks.entry(name).or_default();
     }
     uplinks::detach_except(kernel, &[])?;
+    offloads::restore(kernel.record);
     kernel.record.firewall.remove(kernel.node_id)?;
     if std::mem::take(&mut kernel.record.docker_rule) {
         iptables::delete_docker_rules();

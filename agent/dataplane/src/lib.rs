@@ -19,6 +19,7 @@ mod counts;
 mod encryption;
 mod enforcement;
 mod error;
+mod ethtool;
 mod filters;
 mod firewall;
 pub mod floating;

@@ -43,6 +43,9 @@ pub(crate) struct Record {
     /// The interfaces that have the uplink programs: name and index.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) hooks: BTreeMap<String, u32>,
+    /// The interfaces on which we turned off a feature, each with the feature's name.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) disabled_offloads: BTreeSet<(String, String)>,
     /// Indexes of optional interfaces that rejected the programs.
     #[serde(skip)]
     pub(crate) unhookable: BTreeSet<u32>,

@@ -273,6 +273,8 @@ pub mod global {
     pub const POLICY_CACHE_MASK: &str = "POLICY_CACHE_MASK";
     /// u32, the size of maps CONNTRACK4, ORIGINALS4 and VIPFLOWS4, and of those for IPv6.
     pub const FLOW_CAPACITY: &str = "FLOW_CAPACITY";
+    /// u32, 1 = the kernel can clear a packet's tunnel GSO type when it removes the tunnel header.
+    pub const CLEARS_TUNNEL_GSO: &str = "CLEARS_TUNNEL_GSO";
 }
 
 /// Programs.

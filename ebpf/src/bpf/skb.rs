@@ -49,6 +49,19 @@ const PUSH_FLAGS: u64 = ENCAP_L2_14
     | BPF_F_ADJ_ROOM_ENCAP_L2_ETH as u64
     | BPF_F_ADJ_ROOM_FIXED_GSO as u64;
 
+/// BPF_F_ADJ_ROOM_DECAP_L4_UDP is this bit.
+const DECAP_L4_UDP_BIT: u32 = 10;
+
+/// [`remuda_abi::names::global::CLEARS_TUNNEL_GSO`].
+#[unsafe(no_mangle)]
+static CLEARS_TUNNEL_GSO: aya_ebpf::Global<u32> = aya_ebpf::Global::new(0);
+
+/// Without the second flag, a merged packet keeps its tunnel GSO type, and a network card may try to segment it as one.
+#[inline(always)]
+fn pop_flags() -> u64 {
+    u64::from(BPF_F_ADJ_ROOM_FIXED_GSO) | u64::from(CLEARS_TUNNEL_GSO.load()) << DECAP_L4_UDP_BIT
+}
+
 /// The second field is `None` in a program's main function, which alone may make tail calls.
 pub struct Skb(pub *mut __sk_buff, pub Option<Deferral>);
 
@@ -294,12 +307,11 @@ impl Hook for Skb {
     }
     #[inline(always)]
     fn pop_room(&mut self) -> Result<(), DropReason> {
-        let flags = u64::from(BPF_F_ADJ_ROOM_FIXED_GSO);
-        self.adjust(-i32::from(TUNNEL_BYTES), flags, DropReason::PopFailed)
+        self.adjust(-i32::from(TUNNEL_BYTES), pop_flags(), DropReason::PopFailed)
     }
     #[inline(always)]
     fn pop_room6(&mut self) -> Result<(), DropReason> {
-        let flags = u64::from(BPF_F_ADJ_ROOM_FIXED_GSO) | DECAP_L3_IPV6;
+        let flags = pop_flags() | DECAP_L3_IPV6;
         if self.adjust(-i32::from(TUNNEL_BYTES), flags, DropReason::PopFailed).is_ok() {
             return self.store16(12, ETH_IPV6.to_be());
         }

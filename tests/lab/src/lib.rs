@@ -33,6 +33,7 @@ mod skip;
 mod state;
 mod supervised;
 pub mod underlay;
+pub mod virtio;
 mod wait;
 mod xdp;
 

@@ -33,6 +33,7 @@ use remuda_abi::stage::Stage;
 use self::fingerprint::Build;
 use self::loading::Inventory;
 use self::probe::ENTRY_POINTS;
+pub(crate) use self::probe::kernel_clears_tunnel_gso;
 pub use self::probe::{kernel_has_tcx, verify_on_this_kernel};
 use self::variants::{l3_variant, variant_for};
 use super::capacity;
@@ -49,10 +50,23 @@ use crate::netlink::Device;
 const FILTER_PRIORITY: u16 = 114;
 const FILTER_HANDLE: TcHandle = TcHandle::new(0, 1);
 
+/// The read-only data of the programs, by name.
+type Globals = [(&'static str, u32); 5];
+
+fn globals(flows: u32, is_xdp_local_only: bool, has_log: bool) -> Globals {
+    [
+        (global::POLICY_CACHE_MASK, cache_sets(flows) - 1),
+        (global::FLOW_CAPACITY, flows),
+        (global::XDP_LOCAL_ONLY, u32::from(is_xdp_local_only)),
+        (global::BPF_LOG, u32::from(has_log)),
+        (global::CLEARS_TUNNEL_GSO, u32::from(kernel_clears_tunnel_gso())),
+    ]
+}
+
 pub(crate) struct Programs {
     ebpf: Ebpf,
     inventory: Inventory,
-    globals: [(&'static str, u32); 4],
+    globals: Globals,
     /// Map STAGES: filled after loading, before any program that hands on to them is attached.
     stages: ProgramArray<MapData>,
     pins: Pins,
@@ -90,12 +104,7 @@ impl Programs {
         let parsed = Object::parse(&object).attempt(|| "read the embedded eBPF object")?;
         let (mut layouts, sections) = (layout::of_object(&parsed), loading::sections(&parsed));
         drop(parsed);
-        let globals = [
-            (global::POLICY_CACHE_MASK, cache_sets(flows) - 1),
-            (global::FLOW_CAPACITY, flows),
-            (global::XDP_LOCAL_ONLY, u32::from(is_xdp_local_only)),
-            (global::BPF_LOG, u32::from(has_log)),
-        ];
+        let globals = globals(flows, is_xdp_local_only, has_log);
         let build = Build::new(&object, &globals);
         netpolicy::discard_stale_caches(pins, &build)?;
         layout::check(pins, &layouts)?;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use remuda_abi::names::program;
 use remuda_agent_model::action::HostConfig;
 
-use super::egress;
 use super::state::HostState;
+use super::{egress, offloads};
 use crate::error::{Attempt, KernelError};
 use crate::firewall::tables::Tables;
 use crate::netlink::Device;
@@ -22,6 +22,8 @@ pub(super) struct Hooks {
     pub(super) mtu_bytes: Option<u32>,
     /// The bridges below these devices, or among them.
     bridges: Vec<String>,
+    /// The network cards below these devices, or among them.
+    cards: Vec<String>,
     /// The names of the devices that serve published ports.
     published: Vec<String>,
 }
@@ -55,6 +57,7 @@ impl Hooks {
         Ok(Hooks {
             published,
             bridges: bridges.map(|device| device.name.clone()).collect(),
+            cards: offloads::cards(&hooked, devices),
             devices: hooked,
             config,
             mtu_bytes,
@@ -78,6 +81,7 @@ impl Hooks {
 
     /// Attaches the programs to these devices and detaches them from all others.
     pub(super) fn attach(&self, kernel: &mut HostState) -> Result<(), KernelError> {
+        offloads::apply(kernel, &self.cards)?;
         for device in &self.devices {
             kernel.record.hooks.insert(device.name.clone(), device.index);
             match PROGRAMS.iter().try_for_each(|program| kernel.programs.attach(program, device)) {
@@ -109,7 +113,7 @@ impl Hooks {
             return Some(format!("the uplink programs are not attached to {}", device.name));
         }
         let surplus = kernel.record.hooks.keys().find(|name| !self.names().any(|wanted| wanted == name.as_str()));
-        surplus.map(|name| format!("{name} is no longer an uplink"))
+        surplus.map(|name| format!("{name} is no longer an uplink")).or_else(|| offloads::defect(&self.cards))
     }
 }
 

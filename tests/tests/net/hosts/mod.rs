@@ -3,6 +3,7 @@
 mod addresses;
 mod nat;
 mod native_routing;
+mod offloads;
 mod one_host;
 mod pools;
 mod routed;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use aya::EbpfLoader;
 use aya::util::KernelVersion;
@@ -24,6 +25,16 @@ pub fn kernel_has_tcx() -> bool {
         // The query needs privileges, and `remuda doctor` also runs without them.
         Err(_) => KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0)),
     }
+}
+
+/// Whether `bpf_skb_adjust_room` has the flag that clears a packet's tunnel GSO type. Without BTF, it counts as missing.
+pub(crate) fn kernel_clears_tunnel_gso() -> bool {
+    static HAS_FLAG: LazyLock<bool> = LazyLock::new(|| {
+        let (btf, name) = (fs::read("/sys/kernel/btf/vmlinux").unwrap_or_default(), b"\0BPF_F_ADJ_ROOM_DECAP_L4_UDP\0");
+        // SAFETY: each pointer is valid for the length that follows it.
+        !unsafe { libc::memmem(btf.as_ptr().cast(), btf.len(), name.as_ptr().cast(), name.len()) }.is_null()
+    });
+    *HAS_FLAG
 }
 
 /// Turns the JIT compiler on, because the interpreter cannot run a program that has both calls and tail calls.

@@ -1,9 +1,7 @@
 //! Identifies an interface's driver, which decides what native XDP costs there.
 
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixDatagram;
-
 use crate::bpf::programs::variants::has_ethernet_header;
+use crate::ethtool;
 use crate::netlink::Device;
 
 /// Stands for the driver of an interface without an Ethernet header, where the XDP program cannot read packets.
@@ -27,32 +25,7 @@ pub(super) fn driver_of(device: &Device, devices: &[Device]) -> String {
 }
 
 fn own_driver(device: &Device) -> String {
-    if device.kind.is_empty() { ethtool_driver(&device.name).unwrap_or_default() } else { device.kind.clone() }
-}
-
-/// What `ethtool -i` shows. Unlike sysfs, the ioctl follows the calling thread's network namespace.
-fn ethtool_driver(interface: &str) -> Option<String> {
-    const ETHTOOL_GDRVINFO: u32 = 3;
-    /// `struct ethtool_drvinfo`.
-    #[repr(C)]
-    struct DriverInfo {
-        command: u32,
-        driver: [u8; 32],
-        rest: [u32; 40],
-    }
-    let socket = UnixDatagram::unbound().ok()?;
-    let mut info = DriverInfo { command: ETHTOOL_GDRVINFO, driver: [0; 32], rest: [0; 40] };
-    // SAFETY: all zero is a valid `ifreq`.
-    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-    for (place, byte) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(interface.bytes()) {
-        *place = byte as libc::c_char;
-    }
-    request.ifr_ifru.ifru_data = (&raw mut info).cast();
-    // SAFETY: `request` and `info` live across the call and have the kernel's layouts.
-    if unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as _, &raw mut request) } != 0 {
-        return None;
-    }
-    Some(std::ffi::CStr::from_bytes_until_nul(&info.driver).ok()?.to_string_lossy().into_owned())
+    if device.kind.is_empty() { ethtool::driver(&device.name).unwrap_or_default() } else { device.kind.clone() }
 }
 
 #[cfg(test)]
