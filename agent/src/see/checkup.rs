@@ -1,7 +1,9 @@
 //! Runs the checks of `remuda doctor` inside the agent, together with those that send real packets.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use futures::future::join_all;
 use remuda_agent_doctor::{Finding, Verdict, judge, look};
 use remuda_agent_gossip::roster::Roster;
 use remuda_agent_gossip::{Peers, tunnel};
@@ -13,6 +15,7 @@ use remuda_api::see::doctor::{Check, CheckVerdict, Checkup, CheckupOptions, Link
 use remuda_api::tunnel::family;
 
 use super::reach::{self, Client};
+use super::transfer;
 
 /// Limits one measurement to a few thousand packets.
 const PEERS_MAX: usize = 256;
@@ -38,6 +41,12 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
     let client = client(host, shown);
     let fleet = shown.told.as_ref().and_then(|told| told.rest().fleet.as_ref());
     let domain = fleet.map_or("", |fleet| fleet.cluster_domain.as_str());
+    let neighbours = neighbours(shown);
+    if !neighbours.is_empty()
+        && let Err(error) = transfer::listen(config.overlay_ip, neighbours.iter().map(|(_, ip)| *ip).collect())
+    {
+        tracing::warn!(%error, "cannot listen for the test transfers of other hosts");
+    }
     let (links, dns, egress) = tokio::join!(
         links(host, shown, options.peers_max, None),
         reach::dns(client.as_ref(), config.dns_ip, domain, options.resolve.as_deref()),
@@ -46,17 +55,29 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
     // This reads many files and runs programs, so it comes after the latency measurements and has its own thread.
     let (agent, runtime) = (host.options.clone(), tokio::runtime::Handle::current());
     let pools = [config.overlay_pools.as_slice(), &config.vip_pools].concat();
-    let findings = tokio::task::spawn_blocking(move || judge(&runtime.block_on(look::look(&agent, &pools)))).await;
-    let findings = findings.map_err(|error| format!("the checks ended early: {error}"))?;
+    let findings = tokio::task::spawn_blocking(move || judge(&runtime.block_on(look::look(&agent, &pools))));
+    let works = |name: &str| links.iter().flatten().any(|link| link.peer == name && link.verdict == CheckVerdict::Ok);
+    let reached = neighbours.iter().filter(|(name, _)| works(name));
+    let transfers = join_all(reached.map(|(name, ip)| transfer::check(config.overlay_ip, *ip, name))).await;
+    let findings = findings.await.map_err(|error| format!("the checks ended early: {error}"))?;
     let mut checks: Vec<Check> = findings.into_iter().map(check).chain(dns).chain([egress]).collect();
     let links = links.unwrap_or_else(|why| {
         let failed = Check::new("fleet", "tunnel", CheckVerdict::Fail, why);
         checks.push(failed.with_fix("see this host's other findings and the agent's log"));
         Vec::new()
     });
+    checks.extend(transfers.into_iter().flatten());
     checks.extend(shown.told.as_ref().and_then(|told| common_family(told.rest())));
     checks.extend(host.peers.native().as_deref().map(tunnel::native::status::checks).unwrap_or_default());
     Ok(Checkup { host: host.options.name.clone(), checks, links })
+}
+
+/// The name and overlay address of the nearest peer on each side. The choice is symmetric.
+fn neighbours(shown: &Shown) -> Vec<(String, Ipv4Addr)> {
+    let Some(assignment) = shown.told.as_ref().map(|told| told.rest()) else { return Vec::new() };
+    let targets = Roster::of(assignment).map(|roster| tunnel::targets::nearest(&roster, &shown.observed.kernel, 1));
+    let name = |id: u16| assignment.nodes.iter().find(|node| node.id == u32::from(id)).map(|node| node.name.clone());
+    targets.into_iter().flatten().filter_map(|target| Some((name(target.node_id)?, target.host_ip))).collect()
 }
 
 /// Measures the tunnel to the nearest peers, or only to the one of them with the underlay address `peer_ip`.

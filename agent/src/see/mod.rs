@@ -4,7 +4,7 @@
 //! [`words`] and [`packet`]; [`flows`], [`drops`], [`traffic`], [`asked`] (names that containers ask for);
 //! [`names`] says whose an address is. Nothing here changes what packets meet.
 //!
-//! [`checkup`], [`reach`] and [`live`] send real packets, for `remuda doctor --fleet` and `remuda trace --live`.
+//! [`checkup`], [`reach`], [`transfer`] and [`live`] send real packets, for `remuda doctor --fleet` and `remuda trace --live`.
 
 mod asked;
 mod checkup;
@@ -23,6 +23,7 @@ mod resolve;
 mod scene;
 mod trace;
 pub(crate) mod traffic;
+mod transfer;
 mod underlay;
 mod words;
 

@@ -124,6 +124,15 @@ impl Guests {
     fn has_tunnel_offload(&self, on: &str, device: &str) -> Result<bool> {
         Ok(self.site.sh(on, &format!("ethtool -k {device}"))?.contains("tx-udp_tnl-segmentation: on"))
     }
+
+    /// The verdicts of `doctor --fleet` on bulk transfers.
+    fn transfer_verdicts(&self) -> Result<Vec<String>> {
+        let report: serde_json::Value = serde_json::from_slice(&self.site.run("h1", "doctor --fleet -o json")?.stdout)?;
+        let rows = report["rows"].as_array().context("no rows")?;
+        let checks = rows.iter().filter_map(|row| row["checks"].as_array()).flatten();
+        let transfers = checks.filter(|check| check["check"] == "transfer").inspect(|check| println!("{check}"));
+        Ok(transfers.filter_map(|check| Some(check["verdict"].as_str()?.to_owned())).collect())
+    }
 }
 
 /// Programs that `start` starts find the kernel's BTF empty.
@@ -192,11 +201,19 @@ fn echo_burst(from: &str, to: SocketAddr) -> Result<()> {
 }
 
 #[test]
-fn virtio_cards_accept_bulk_traffic_on_every_path() -> Result<()> {
+fn virtio_cards_accept_bulk_traffic_on_every_path_and_doctor_notices_a_faulty_one() -> Result<()> {
     let mut guests = Guests::start("virtio", ["192.168.1.2", "192.168.1.3"])?;
     let is_offered = guests.has_tunnel_offload("r", "h2")?;
     ensure!(!guests.has_tunnel_offload("h2", "eth0")?, "the agent of h2 has left tunnel segmentation on");
     guests.check_each_offload()?;
+    wait_for("both hosts pass the transfer", limit(), || Ok((guests.transfer_verdicts()? == ["ok"; 2]).then_some(())))?;
+
+    if guests.has_tunnel_offload("h1", "eth0")? {
+        guests.cards[0].set_faulty(true);
+        let verdicts = guests.transfer_verdicts()?;
+        ensure!(!verdicts.is_empty() && verdicts.iter().all(|verdict| verdict == "fail"), "{verdicts:?}");
+        guests.cards[0].set_faulty(false);
+    }
     if is_offered {
         guests.site.sh("h2", "ethtool -K eth0 tx-udp_tnl-segmentation on")?;
         wait_for("the agent turns it off", limit(), || Ok((!guests.has_tunnel_offload("h2", "eth0")?).then_some(())))?;

@@ -1,0 +1,100 @@
+//! Sends bulk data through the overlay to neighbouring hosts and back, for `remuda doctor --fleet`.
+//!
+//! Probes are single packets. Only a stream makes the kernel merge packets, which a faulty offload then loses.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use remuda_abi::addr::METADATA_LISTEN_PORT;
+use remuda_api::see::doctor::{Check, CheckVerdict};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// Firewalls already admit this port from `remuda0`. The metadata API has it at another address.
+const PORT: u16 = METADATA_LISTEN_PORT;
+const TRANSFER_BYTES: usize = 1 << 20;
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The peer begins to listen when it receives the same request from the server.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
+/// A peer first measures its tunnels, for up to six seconds.
+const LISTEN_TIME: Duration = Duration::from_secs(15);
+/// Allows for four neighbours and several concurrent requests.
+const CONNECTIONS_MAX: usize = 32;
+
+/// Echoes what `peers` send to this host's overlay address, for [`LISTEN_TIME`].
+pub(super) fn listen(own: Ipv4Addr, peers: Vec<Ipv4Addr>) -> io::Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    // The listener of an earlier request may still be open.
+    socket.set_reuseport(true)?;
+    socket.bind((own, PORT).into())?;
+    tokio::spawn(timeout(LISTEN_TIME, echo(socket.listen(CONNECTIONS_MAX as u32)?, peers)));
+    Ok(())
+}
+
+async fn echo(listener: TcpListener, peers: Vec<Ipv4Addr>) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut stream, from)) = listener.accept().await {
+        if connections.len() < CONNECTIONS_MAX && matches!(from.ip(), IpAddr::V4(ip) if peers.contains(&ip)) {
+            connections.spawn(async move {
+                let (reader, mut writer) = stream.split();
+                let mut reader = tokio::io::BufReader::with_capacity(1 << 16, reader.take(TRANSFER_BYTES as u64));
+                tokio::io::copy_buf(&mut reader, &mut writer).await
+            });
+        }
+    }
+}
+
+/// Returns no result if the peer does not take part, because it is older or was not asked.
+pub(super) async fn check(own: Ipv4Addr, peer: Ipv4Addr, name: &str) -> Option<Check> {
+    let result = |verdict, message: String| Check::new("fleet", "transfer", verdict, message);
+    let unverified = |why: &str| {
+        let warning = result(CheckVerdict::Warn, format!("bulk traffic to {name} is not verified: {why}"));
+        warning.with_fix(format!("allow TCP port {PORT} on remuda0 on {name}, and run the command again"))
+    };
+    let mut stream = match connect(own, peer).await {
+        Ok(stream) => stream,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return None,
+        Err(error) => return Some(unverified(&error.to_string())),
+    };
+    let sent = (0..=u8::MAX).collect::<Vec<u8>>().repeat(TRANSFER_BYTES / 256);
+    let mut echoed = Vec::with_capacity(TRANSFER_BYTES);
+    let (reader, mut writer) = stream.split();
+    let mut reader = reader.take(TRANSFER_BYTES as u64);
+    let exchange = async { tokio::try_join!(writer.write_all(&sent), reader.read_to_end(&mut echoed)) };
+    let is_late = timeout(TRANSFER_TIMEOUT, exchange).await.is_err();
+    let (kib, seconds) = (echoed.len() >> 10, TRANSFER_TIMEOUT.as_secs());
+    let fault = if echoed == sent {
+        return Some(result(CheckVerdict::Ok, format!("1 MiB reached {name} and returned")));
+    } else if !sent.starts_with(&echoed) {
+        format!("data that was sent to {name} returned changed")
+    } else if is_late {
+        format!("small packets reach {name}, but only {kib} KiB of 1 MiB returned in {seconds} s")
+    } else {
+        return Some(unverified("the connection was closed"));
+    };
+    Some(result(CheckVerdict::Fail, fault).with_fix(
+        "unless the network is that slow, a card's offload is faulty: on both hosts, try \
+         `ethtool -K INTERFACE tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`, and then `tx off`",
+    ))
+}
+
+async fn connect(own: Ipv4Addr, peer: Ipv4Addr) -> io::Result<TcpStream> {
+    let mut last = io::Error::from(io::ErrorKind::TimedOut);
+    let attempts = async {
+        loop {
+            let socket = TcpSocket::new_v4()?;
+            socket.bind((own, 0).into())?;
+            match socket.connect((peer, PORT).into()).await {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => last = error,
+                result => return result,
+            }
+            sleep(CONNECT_INTERVAL).await;
+        }
+    };
+    let connected = timeout(CONNECT_TIMEOUT, attempts).await;
+    connected.unwrap_or(Err(last))
+}
