@@ -116,7 +116,7 @@ impl Default for FlowRates {
 /// Where packets for published ports meet the programs first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Xdp {
-    /// In the driver where that keeps the interface's offloads, otherwise tc alone.
+    /// In the driver, from a boot on, where that keeps the interface's offloads; otherwise tc alone.
     #[default]
     Auto,
     /// In the driver or not at all.

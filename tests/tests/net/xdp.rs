@@ -183,7 +183,7 @@ fn on_its_own_an_agent_keeps_off_a_veth_and_says_how_to_ask_for_it() -> Result<(
 
 #[test]
 fn a_driver_without_native_xdp_is_named_and_tc_serves() -> Result<()> {
-    let pair = Pair::with_xdp(48, Xdp::Auto)?;
+    let pair = Pair::with_xdp(48, Xdp::Native)?;
     let host = pair.host(1);
     // A bridge has no driver.
     netns::ip(&["-n", &host, "link", "add", "br5", "type", "bridge"])?;

@@ -12,6 +12,7 @@ use remuda_abi::host::{HOST_MORE_POOLS, POOLS};
 use remuda_abi::names::program;
 use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::options::Xdp;
+use remuda_sys::clock::boot_ns;
 use serde::Serialize;
 
 use self::driver::{NO_ETHERNET, driver_of};
@@ -20,6 +21,9 @@ use super::ways;
 use crate::bpf::maps::Maps;
 use crate::error::{Attempt, KernelError};
 use crate::netlink::{Device, XdpSeen, existing};
+
+/// Most drivers reset the link when a program is first attached. `--xdp auto` accepts that only this soon after a boot.
+const BOOT_WINDOW_NS: u64 = 5 * 60 * 1_000_000_000;
 
 /// How an uplink's packets meet XDP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -108,10 +112,12 @@ pub(crate) fn defect(
     for device in devices.iter().filter(|device| config.uplinks.contains(&device.name)) {
         let now = look(kernel, device)?;
         let known = kernel.xdp.get(&device.name).filter(|uplink| uplink.index == device.index);
-        match judge(kernel.xdp_wanted, &driver_of(device, devices), now, known.is_some_and(|uplink| uplink.is_refused))
-        {
+        let allowed = allowed_now(kernel.xdp_wanted, &driver_of(device, devices), now, boot_ns());
+        match judge(allowed, now, known.is_some_and(|uplink| uplink.is_refused)) {
             Judged::Good(mode, why) => {
-                let why = known.filter(|known| known.mode == mode).map_or(why, |known| known.why.clone());
+                let why = known
+                    .filter(|known| known.mode == mode && mode != Mode::Off)
+                    .map_or(why, |known| known.why.clone());
                 let uplink = Uplink { is_refused: false, ..note(device, mode, why) };
                 kernel.xdp.insert(device.name.clone(), uplink);
             }
@@ -156,14 +162,13 @@ enum Judged {
     Bad(String),
 }
 
-fn judge(wanted: Xdp, kind: &str, now: Now, is_refused: bool) -> Judged {
-    let (modes, why_not) = allowed(wanted, kind);
+fn judge((modes, why_not): (&[Mode], String), now: Now, is_refused: bool) -> Judged {
     match now {
         Now::Foreign(id) => Judged::Good(Mode::Off, foreign(id)),
         Now::Ours(mode) if modes.contains(&mode) => Judged::Good(mode, "attached by the previous agent".into()),
         Now::Ours(mode) => Judged::Bad(format!("XDP is {} and should be off: {why_not}", mode.name())),
-        Now::Nothing if modes.is_empty() => Judged::Good(Mode::Off, why_not),
         Now::Nothing if is_refused => Judged::Refused,
+        Now::Nothing if modes.is_empty() => Judged::Good(Mode::Off, why_not),
         Now::Nothing => Judged::Bad("XDP is not attached".into()),
     }
 }
@@ -195,10 +200,22 @@ fn allowed(wanted: Xdp, kind: &str) -> (&'static [Mode], String) {
     }
 }
 
+/// As [`allowed`], but `auto` attaches no new program to a host that may already serve traffic.
+fn allowed_now(wanted: Xdp, kind: &str, now: Now, uptime_ns: u64) -> (&'static [Mode], String) {
+    let (modes, why_not) = allowed(wanted, kind);
+    if wanted != Xdp::Auto || modes.is_empty() || now == Now::Ours(Mode::Native) || uptime_ns < BOOT_WINDOW_NS {
+        return (modes, why_not);
+    }
+    (
+        &[],
+        "attaching native XDP can reset the link, so it is tried at the next boot; use --xdp native to force it".into(),
+    )
+}
+
 fn attach(kernel: &mut OverlayState, device: &Device) -> Result<Uplink, KernelError> {
     let now = look(kernel, device)?;
     let devices = kernel.netlink.devices().attempt(|| "list devices")?;
-    let (modes, why_not) = allowed(kernel.xdp_wanted, &driver_of(device, &devices));
+    let (modes, why_not) = allowed_now(kernel.xdp_wanted, &driver_of(device, &devices), now, boot_ns());
     match now {
         Now::Foreign(id) => {
             kernel.programs.detach_xdp(&device.name)?;
@@ -267,6 +284,7 @@ mod tests {
 
     #[test]
     fn what_is_there_is_kept_if_it_may_be_and_what_was_refused_is_not_tried_again_and_again() {
+        let judge = |wanted, kind, now, is_refused| judge(allowed(wanted, kind), now, is_refused);
         let good = |judged, mode| matches!(judged, Judged::Good(found, _) if found == mode);
         assert!(good(judge(Xdp::Generic, "", Now::Ours(Mode::Generic), false), Mode::Generic));
         assert!(matches!(judge(Xdp::Auto, "", Now::Ours(Mode::Generic), false), Judged::Bad(_)));
@@ -276,6 +294,18 @@ mod tests {
         assert!(matches!(judge(Xdp::Native, "", Now::Nothing, false), Judged::Bad(_)));
         assert!(matches!(judge(Xdp::Off, "", Now::Ours(Mode::Native), false), Judged::Bad(_)));
         assert!(matches!(judge(Xdp::Native, "", Now::Ours(Mode::Generic), false), Judged::Bad(_)));
+    }
+
+    #[test]
+    fn auto_attaches_only_soon_after_a_boot_and_keeps_what_is_attached() {
+        let modes = |wanted, now, uptime_ns| allowed_now(wanted, "mlx5_core", now, uptime_ns).0;
+        assert_eq!(modes(Xdp::Auto, Now::Nothing, BOOT_WINDOW_NS - 1), [Mode::Native]);
+        assert_eq!(modes(Xdp::Auto, Now::Nothing, BOOT_WINDOW_NS), []);
+        assert_eq!(modes(Xdp::Auto, Now::Ours(Mode::Generic), BOOT_WINDOW_NS), []);
+        assert_eq!(modes(Xdp::Auto, Now::Ours(Mode::Native), BOOT_WINDOW_NS), [Mode::Native]);
+        assert_eq!(modes(Xdp::Native, Now::Nothing, BOOT_WINDOW_NS), [Mode::Native]);
+        let later = allowed_now(Xdp::Auto, "mlx5_core", Now::Nothing, BOOT_WINDOW_NS);
+        assert!(matches!(judge(later, Now::Nothing, true), Judged::Refused), "the driver's reason is kept");
     }
 
     #[test]

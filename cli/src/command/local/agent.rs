@@ -62,7 +62,7 @@ pub struct HostArgs {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub tunnel_port: Option<u16>,
     /// XDP mode for published ports: `native` runs in the driver, `generic` in the network stack, `off` uses only tc,
-    /// and `auto` selects native XDP where it keeps the interface's offloads, and otherwise tc
+    /// and `auto` selects native XDP at a boot if it keeps the interface's offloads, and otherwise tc
     #[arg(long, value_name = "MODE", value_enum, env = "REMUDA_XDP", default_value_t)]
     pub xdp: XdpMode,
     /// Host label for placement constraints; repeatable
