@@ -1,5 +1,6 @@
 //! `remuda leave`: this host ends its part, and nothing of it stays behind.
 
+use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -122,8 +123,9 @@ fn cleanup_options(data_dir: &Path) -> Result<AgentOptions, Failure> {
     let mut options =
         HostArgs { advertise, private_ip, uplinks, ..host.clone() }.options(data_dir.to_owned(), source())?;
     if facts::network(&options).is_err() {
-        // The address or an interface no longer exists.
-        options = host.options(data_dir.to_owned(), source())?;
+        // The cleanup needs no uplink, and the host may have none. The server does not move a host to this address.
+        options =
+            HostArgs { advertise: Some(Ipv4Addr::LOCALHOST.into()), ..host }.options(data_dir.to_owned(), source())?;
     }
     // An engine that is only stopped still has the containers, so that case stays an error.
     options.docker.take_if(|socket| UnixStream::connect(socket).is_err() && !is_docker_installed());

@@ -5,6 +5,7 @@ mod nat;
 mod native_routing;
 mod offloads;
 mod one_host;
+mod platforms;
 mod pools;
 mod routed;
 mod shared_ports;
