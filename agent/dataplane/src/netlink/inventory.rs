@@ -5,7 +5,9 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use ipnetwork::{Ipv4Network, Ipv6Network};
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
-use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteType};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteType,
+};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_core::NLM_F_DUMP;
@@ -32,7 +34,8 @@ pub struct Interface {
     pub mtu: u32,
     pub mac: Vec<u8>,
     pub is_up: bool,
-    /// Primary, secondary and labelled addresses, in the kernel's order.
+    /// Primary, secondary and labelled addresses, in the kernel's order. IPv4 addresses that exist only as local
+    /// routes come last.
     pub addresses: Vec<IpAddr>,
     /// The IPv6 addresses among them that are not temporary, tentative or deprecated.
     pub stable_addresses6: Vec<StableAddress>,
@@ -62,7 +65,13 @@ impl Netlink {
         let devices = self.devices()?.into_iter().filter(|device| !is_container_device(device));
         let addresses = self.request(RouteNetlinkMessage::GetAddress(AddressMessage::default()), NLM_F_DUMP)?;
         let stable: Vec<(u32, StableAddress)> = addresses.iter().filter_map(stable_address).collect();
-        let addresses: Vec<(u32, IpAddr)> = addresses.iter().filter_map(address).collect();
+        let mut addresses: Vec<(u32, IpAddr)> = addresses.iter().filter_map(address).collect();
+        let all4 = self.all_routes(RouteMessageBuilder::<std::net::Ipv4Addr>::new().build())?;
+        for (index, ip) in all4.iter().filter_map(routed_address) {
+            if addresses.iter().all(|(_, known)| *known != ip) {
+                addresses.push((index, ip));
+            }
+        }
         let interface = |device: Device| Interface {
             addresses: addresses.iter().filter(|(index, _)| *index == device.index).map(|(_, ip)| *ip).collect(),
             stable_addresses6: stable.iter().filter(|(index, _)| *index == device.index).map(|(_, it)| *it).collect(),
@@ -73,30 +82,36 @@ impl Netlink {
             mac: device.mac,
             is_up: device.is_up,
         };
-        let query = RouteMessageBuilder::<std::net::Ipv4Addr>::new().build();
-        let routes = self.host_routes(query, destination4)?;
-        let mut routes6 = self.host_routes(RouteMessageBuilder::<Ipv6Addr>::new().build(), destination6)?;
+        let routes = host_routes(&all4, destination4);
+        let mut routes6 = host_routes(&self.all_routes(RouteMessageBuilder::<Ipv6Addr>::new().build())?, destination6);
         // Every new veth gets a link-local route, which is no change of the host's networks.
         routes6.retain(|route| !route.destination.ip().is_unicast_link_local());
         Ok(Inventory { interfaces: devices.map(interface).collect(), routes, routes6 })
     }
 
-    fn host_routes<Network: Copy>(
-        &mut self,
-        query: RouteMessage,
-        destination: fn(&RouteMessage) -> Option<Network>,
-    ) -> io::Result<Vec<HostRoute<Network>>> {
-        let mut routes = Vec::new();
-        for message in self.request(RouteNetlinkMessage::GetRoute(query), NLM_F_DUMP)? {
-            if let RouteNetlinkMessage::NewRoute(route) = message
-                && route.header.kind == RouteType::Unicast
-                && let Some(destination) = destination(&route)
-            {
-                routes.extend(next_hops(&route, destination));
-            }
-        }
-        Ok(routes)
+    fn all_routes(&mut self, query: RouteMessage) -> io::Result<Vec<RouteMessage>> {
+        let route = |message| if let RouteNetlinkMessage::NewRoute(route) = message { Some(route) } else { None };
+        Ok(self.request(RouteNetlinkMessage::GetRoute(query), NLM_F_DUMP)?.into_iter().filter_map(route).collect())
     }
+}
+
+fn host_routes<Network: Copy>(
+    routes: &[RouteMessage],
+    destination: fn(&RouteMessage) -> Option<Network>,
+) -> Vec<HostRoute<Network>> {
+    let unicast = routes.iter().filter(|route| route.header.kind == RouteType::Unicast);
+    unicast.filter_map(|route| Some(next_hops(route, destination(route)?))).flatten().collect()
+}
+
+/// The interface and address of a route such as `local 203.0.113.10 dev eth0`, which Google's guest agent adds for a load
+/// balancer. The kernel's own local routes belong to assigned addresses, and those in other tables to transparent proxies.
+fn routed_address(route: &RouteMessage) -> Option<(u32, IpAddr)> {
+    let RouteHeader { kind, table, protocol, .. } = route.header;
+    if kind != RouteType::Local || table != libc::RT_TABLE_LOCAL || protocol == RouteProtocol::Kernel {
+        return None;
+    }
+    let single = destination4(route).filter(|network| network.prefix() == 32)?;
+    Some((next_hops(route, single).first()?.interface, single.ip().into()))
 }
 
 /// A container's veth: ours are named `rm` and a hexadecimal id, and Docker's are ports of a bridge.
