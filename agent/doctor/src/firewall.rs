@@ -9,9 +9,9 @@ pub mod published;
 pub mod sources;
 mod walk;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT, METADATA_LISTEN_PORT};
+use remuda_abi::addr::{API_PORT, DNS_PORT, GOSSIP_PORT, METADATA_LISTEN_PORT, RELAY_OCTETS};
 use remuda_agent_model::devices::WIREGUARD_PORTS;
 
 use self::walk::name;
@@ -79,12 +79,31 @@ pub fn judge(facts: &Facts, uplinks: &[String], is_agent_here: bool) -> Vec<Find
     let uplink = uplinks.first().map_or("eth0", String::as_str);
     let mut findings: Vec<Finding> =
         wants(uplink, facts).iter().filter_map(|want| troubled(want, &foreign, facts, is_agent_here)).collect();
+    findings.extend(relay(&foreign, is_agent_here));
     if findings.is_empty() {
         let count = foreign.chains.iter().filter(|chain| chain.base.is_some()).count();
         findings.push(SECTION.ok("firewall", format!("no rule in {count} other chains drops Remuda's traffic")));
     }
     findings.push(published::judge(&facts.bypassing_ports, &foreign, uplink));
     findings
+}
+
+/// The output rule that keeps this host's programs from the relay address, if there is one.
+fn relay(ruleset: &Ruleset, is_agent_here: bool) -> Option<Finding> {
+    let by = ["udp", "tcp"].into_iter().find_map(|protocol| match walk(ruleset, &Packet::to_relay(protocol)) {
+        Fate::Passes => None,
+        Fate::Dropped { by } | Fate::Unsure { by } => Some(by),
+    })?;
+    // The agent may add its own rule to iptables when it starts.
+    if !is_agent_here && by.starts_with("a rule of chain ip filter ") {
+        return None;
+    }
+    let ip = Ipv4Addr::from(RELAY_OCTETS);
+    Some(SECTION.warn(
+        "firewall-output",
+        format!("{by} drops traffic to {ip}: this host's programs cannot reach published UDP ports or wake a service"),
+        format!("{} ip daddr {ip} accept", insert(&by, "output")),
+    ))
 }
 
 /// A packet that has to get through, and what it means if it does not.

@@ -14,6 +14,8 @@ const INPUT_RULES: [&str; 5] = [
     "-i remuda0 -p tcp -m tcp --dport 8450 -j ACCEPT",
     "-i remuda0 -p icmp -j ACCEPT",
 ];
+/// The host's own programs reach published ports through the relay address, and containers' names through the DNS server.
+const OUTPUT_RULES: [&str; 2] = ["-d 169.254.1.3/32 -j ACCEPT", "-d 169.254.169.250/32 -j ACCEPT"];
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// Rules at which a chain starts to log and reject everything that is left.
 const CATCH_ALLS: [&str; 4] = ["-j DROP", "-j REJECT", "-j ufw-after-", "-j ufw6-after-"];
@@ -78,7 +80,12 @@ pub(crate) fn delete_docker_rules() {
 
 /// Deletes every rule that [`admit`] can add.
 pub(super) fn delete_all() {
-    let known = [("INPUT", &INPUT_RULES[..]), ("FORWARD", &FORWARD_RULES), (DOCKER_CHAIN, &FORWARD_RULES)];
+    let known = [
+        ("INPUT", &INPUT_RULES[..]),
+        ("OUTPUT", &OUTPUT_RULES),
+        ("FORWARD", &FORWARD_RULES),
+        (DOCKER_CHAIN, &FORWARD_RULES),
+    ];
     for program in ["iptables", "ip6tables"] {
         let listing = iptables(program, "-S").unwrap_or_default();
         for (chain, ours) in known {
@@ -97,6 +104,7 @@ fn iptables(program: &str, words: &str) -> std::io::Result<String> {
 /// go after the administrator's own, so that a specific `DROP` still applies.
 fn plan(listing: &str, input_rules: &[&'static str]) -> Vec<Insertion> {
     let mut insertions = before_catch_all(listing, "INPUT", input_rules);
+    insertions.extend(before_link_local_rule(listing));
     if listing.lines().any(|line| line.strip_prefix("-N ") == Some(DOCKER_CHAIN)) {
         let present = rules(listing, DOCKER_CHAIN);
         let missing = FORWARD_RULES.into_iter().filter(|rule| !present.contains(rule));
@@ -131,6 +139,19 @@ fn before_catch_all(listing: &str, chain: &'static str, wanted: &[&'static str])
     let Some(end) = catch_all.or_else(|| listing.lines().any(|line| line == policy).then_some(present.len())) else {
         return Vec::new();
     };
+    insert_at(end, &present, chain, wanted)
+}
+
+/// Oracle Cloud's images send all of 169.254.0.0/16 to a chain that rejects everything but the provider's services.
+fn before_link_local_rule(listing: &str) -> Vec<Insertion> {
+    let present = rules(listing, "OUTPUT");
+    let restricts =
+        |rule: &&str| rule.contains("-d 169.254.0.0/16 ") && !rule.contains("! -d ") && !rule.ends_with("-j ACCEPT");
+    present.iter().position(restricts).map(|end| insert_at(end, &present, "OUTPUT", &OUTPUT_RULES)).unwrap_or_default()
+}
+
+/// The insertions that put `wanted` among the first `end` rules of a chain.
+fn insert_at(end: usize, present: &[&str], chain: &'static str, wanted: &[&'static str]) -> Vec<Insertion> {
     let missing = wanted.iter().filter(|rule| !present[..end].contains(rule));
     missing.map(|&rule| Insertion { chain, position: end + 1, rule, is_move: present.contains(&rule) }).collect()
 }
@@ -161,6 +182,17 @@ mod tests {
         assert_eq!(places(rejecting), [("INPUT", 1, false)]);
         assert_eq!(places(&format!("{rejecting}-A INPUT {}\n", INPUT_RULES[0])), [("INPUT", 1, true)]);
         assert_eq!(places(&format!("-A INPUT {}\n{rejecting}", INPUT_RULES[0])), []);
+    }
+
+    #[test]
+    fn only_our_addresses_are_exempted_from_a_rule_for_all_link_local_ones() {
+        use remuda_abi::addr::{DNS_OCTETS, RELAY_OCTETS};
+        let exemption = |octets| format!("-d {}/32 -j ACCEPT", std::net::Ipv4Addr::from(octets));
+        assert_eq!([RELAY_OCTETS, DNS_OCTETS].map(exemption), OUTPUT_RULES);
+        let oracle = "-A OUTPUT -d 169.254.169.254/32 -j DROP\n-A OUTPUT -d 169.254.0.0/16 -j InstanceServices\n";
+        assert_eq!(places(oracle), [("OUTPUT", 2, false), ("OUTPUT", 2, false)]);
+        assert_eq!(places(&format!("-A OUTPUT {}\n{oracle}", OUTPUT_RULES[0])), [("OUTPUT", 3, false)]);
+        assert_eq!(places("-A OUTPUT -d 169.254.0.0/16 -j ACCEPT\n-A OUTPUT ! -d 169.254.0.0/16 -j DROP\n"), []);
     }
 
     #[test]

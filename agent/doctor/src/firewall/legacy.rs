@@ -49,6 +49,7 @@ fn rule(words: &[&str]) -> Rule {
             "-s" => tests.push(
                 value.parse().map_or(Test::Unknown, |network| Test::Source { networks: vec![network], is_negated }),
             ),
+            "-d" => tests.push(value.parse().map_or(Test::Unknown, |to| Test::destination(&[to], is_negated))),
             "--dport" | "--dports" if !is_negated => tests.push(ports(value).map_or(Test::Unknown, Test::Ports)),
             "--ctstate" | "--state" if !is_negated => tests.push(match value.contains("NEW") {
                 true => Test::Unknown,

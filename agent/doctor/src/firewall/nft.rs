@@ -112,6 +112,9 @@ fn test(value: &Value) -> Test {
         (_, "saddr") if is_negated || value["op"] == "==" => {
             networks(right).map_or(Test::Unknown, |networks| Test::Source { networks, is_negated })
         }
+        (_, "daddr") if is_negated || value["op"] == "==" => {
+            networks(right).map_or(Test::Unknown, |networks| Test::destination(&networks, is_negated))
+        }
         (_, "dport") if !is_negated => ports(left, right),
         // The only ICMP packet that is followed is an echo request.
         (_, "type") if !is_negated && list(right).iter().any(|kind| **kind == "echo-request") => {

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
+use remuda_abi::addr::RELAY_OCTETS;
+use remuda_agent_model::devices::HOST_DEVICE;
 
 /// Chains that call each other deeper than this are a mistake of somebody's (the kernel allows 16).
 const DEPTH_MAX: u32 = 16;
@@ -61,6 +63,17 @@ pub enum Test {
     Unknown,
 }
 
+impl Test {
+    /// Matches [`Packet::to_relay`], and is unknown for other packets. No parsed rule has an empty list of interfaces.
+    const TO_RELAY: Test = Test::Iif { names: Vec::new(), is_negated: false };
+
+    /// The test for destination networks. The relay address is the only destination that is followed.
+    pub(super) fn destination(networks: &[IpNetwork], is_negated: bool) -> Test {
+        let has_relay = networks.iter().any(|network| network.contains(RELAY_OCTETS.into()));
+        if has_relay && !is_negated { Test::TO_RELAY } else { Test::Unknown }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Accept,
@@ -96,6 +109,11 @@ impl Packet {
             port,
             source: None,
         }
+    }
+
+    /// From a program of this host to the relay address. It is the only packet without an input interface.
+    pub(super) fn to_relay(protocol: &str) -> Self {
+        Self { hooks: ["output"; 2], ..Self::forward("", HOST_DEVICE, protocol, None) }
     }
 
     /// Through this host.
@@ -210,6 +228,7 @@ fn fits(rule: &Rule, packet: &Packet, is_ipv6: bool) -> Option<bool> {
     let mut is_certain = true;
     for test in &rule.tests {
         let answer = match test {
+            _ if *test == Test::TO_RELAY => packet.iif.is_empty().then_some(true),
             Test::Protocol(protocols) => Some(protocols.contains(&packet.protocol)),
             Test::Ports(ranges) => Some(is_within(ranges, packet)),
             Test::PortsOf(protocol, ranges) => Some(*protocol == packet.protocol && is_within(ranges, packet)),

@@ -1,7 +1,9 @@
 //! Imitations of the kernels, firewalls and network settings of common distributions and providers.
 
+use std::net::UdpSocket;
+
 use anyhow::Result;
-use remuda_lab::wait_for;
+use remuda_lab::{netns, wait_for};
 use remuda_tests::talk::ask_tcp;
 
 use super::site::{LIMIT, Site, check_all_paths, reach};
@@ -17,6 +19,7 @@ fn a_fleet_works_on_hosts_like_those_of_providers() -> Result<()> {
     let containers = site.deploy_with(|n| format!(", '809{n}:80/udp'"))?;
     check_all_paths(&mut site, &containers, &["192.168.1.2", "192.168.2.2"])?;
     follows_local_routes(&site)?;
+    reaches_the_relay_address(&site)?;
     leaves_without_a_default_route(&mut site)
 }
 
@@ -26,6 +29,7 @@ fn leaves_without_a_default_route(site: &mut Site) -> Result<()> {
     site.leave()?;
     let left = site.sh("h2", "ip -br link | cut -d ' ' -f 1 | cut -d @ -f 1; nft list tables")?;
     assert_eq!(left.split_whitespace().collect::<Vec<_>>(), ["lo", "eth0"]);
+    assert!(!site.sh("h1", "iptables -S OUTPUT")?.contains("-j ACCEPT"));
     Ok(())
 }
 
@@ -42,4 +46,32 @@ fn follows_local_routes(site: &Site) -> Result<()> {
         site.sh(host, &format!("ip route delete {route}"))?;
     }
     wait_for("the address is closed", LIMIT, || Ok(ask_tcp(&client, "203.0.113.10:8082").is_err().then_some(())))
+}
+
+/// Oracle Cloud's images have such rules. The agent handles those in iptables, and the doctor names others.
+fn reaches_the_relay_address(site: &Site) -> Result<()> {
+    site.sh(
+        "h1",
+        "iptables -N InstanceServices; iptables -A InstanceServices -d 169.254.0.0/16 -p udp -j REJECT
+         iptables -A OUTPUT -d 169.254.0.0/16 -j InstanceServices",
+    )?;
+    let ask = || -> Result<Option<usize>> {
+        let socket = UdpSocket::bind("0.0.0.0:0")?;
+        socket.set_read_timeout(Some(LIMIT / 90))?;
+        socket.connect("127.0.0.1:8091")?;
+        socket.send(b"?")?;
+        Ok(Some(socket.recv(&mut [0; 2048])?))
+    };
+    let answers = || wait_for("a published UDP port answers its host", LIMIT, || netns::inside(&site.ns("h1"), ask)?);
+    answers()?;
+    assert!(site.firewall_findings()?.is_empty());
+
+    let chain = "chain out { type filter hook output priority 0; ip daddr 169.254.0.0/16 reject; }";
+    site.sh("h1", &format!("nft 'table inet wall {{ {chain}; }}'"))?;
+    assert!(netns::inside(&site.ns("h1"), ask)?.is_err());
+    let found = site.firewall_findings()?;
+    assert!(found.len() == 1 && found[0]["check"] == "firewall-output", "{found:?}");
+    site.sh("h1", found[0]["cure"].as_str().unwrap())?;
+    assert!(site.firewall_findings()?.is_empty());
+    answers().map(drop)
 }
