@@ -5,6 +5,7 @@ pub(crate) mod cgroup;
 mod early_sockets;
 mod egress;
 pub(crate) mod endpoint;
+mod forwarding;
 pub(crate) mod full_mtu;
 mod host6;
 mod mss;
@@ -69,6 +70,7 @@ pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), K
     put_maps(kernel, config, &hooks, &device, &peer)?;
     kernel.programs.attach(program::ENDPOINT, &peer)?;
     claim_tunnel_port(kernel, config)?;
+    forwarding::enable(kernel, config, &hooks)?;
     hooks.attach(kernel)?;
     xdp::apply(&mut kernel.overlay(), &hooks.config)?;
     kernel.programs.attach_sockets(cgroup::v2_root()?)?;
@@ -153,6 +155,7 @@ pub(crate) fn raise(
     } else {
         without_ipv6(name)
     }
+    forwarding::enable_on_own(name, false);
     let message = LinkUnspec::new_with_name(name).address(mac.to_vec()).mtu(mtu.into()).up();
     netlink.set(message.build()).attempt(|| format!("set up device {name}"))
 }
@@ -355,7 +358,7 @@ pub(crate) fn defect(kernel: &mut HostState, config: &HostConfig) -> Result<Opti
     if let Some(defect) = xdp::defect(&mut kernel.overlay(), &hooks.config, &devices)? {
         return Ok(Some(defect));
     }
-    wiring_defect(kernel, config, device.index)
+    Ok(wiring_defect(kernel, config, device.index)?.or_else(|| forwarding::defect(config, &hooks, &devices)))
 }
 
 fn wiring_defect(kernel: &mut HostState, config: &HostConfig, device: u32) -> Result<Option<String>, KernelError> {

@@ -42,7 +42,7 @@ pub(crate) fn tunnel_address(config: &HostConfig) -> Ip6 {
 }
 
 /// The kernel looks up IPv6 routes for the programs only if it forwards, so a tunnel over IPv6 needs that too.
-fn needs_forwarding(config: &HostConfig) -> bool {
+pub(super) fn needs_forwarding(config: &HostConfig) -> bool {
     config.prefix6.is_some() || config.underlay_ip6.is_some()
 }
 

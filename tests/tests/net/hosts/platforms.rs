@@ -17,6 +17,7 @@ fn a_fleet_works_on_hosts_like_those_of_providers() -> Result<()> {
     site.server("")?;
     site.agent("h2", "192.168.1.2", "")?;
     let containers = site.deploy_with(|n| format!(", '809{n}:80/udp'"))?;
+    restores_forwarding(&site)?;
     check_all_paths(&mut site, &containers, &["192.168.1.2", "192.168.2.2"])?;
     follows_local_routes(&site)?;
     reaches_the_relay_address(&site)?;
@@ -74,4 +75,14 @@ fn reaches_the_relay_address(site: &Site) -> Result<()> {
     site.sh("h1", found[0]["cure"].as_str().unwrap())?;
     assert!(site.firewall_findings()?.is_empty());
     answers().map(drop)
+}
+
+fn restores_forwarding(site: &Site) -> Result<()> {
+    let switches = "/proc/sys/net/ipv4/conf/[er]*/forwarding";
+    site.sh("h2", &format!("echo 0 | tee {switches}"))?;
+    wait_for(
+        "forwarding is on",
+        LIMIT,
+        || Ok((!site.sh("h2", &format!("cat {switches}"))?.contains('0')).then_some(())),
+    )
 }
