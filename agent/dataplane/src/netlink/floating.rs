@@ -1,4 +1,4 @@
-//! Floating addresses in the kernel. They carry our protocol number, by which any later agent recognises them.
+//! Floating addresses in the kernel. They carry our marks, by which any later agent recognises them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,6 +11,9 @@ use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 use super::{Netlink, ROUTE_PROTOCOL, ignoring};
 
 const MARK: AddressAttribute = AddressAttribute::Protocol(AddressProtocol::Other(ROUTE_PROTOCOL));
+/// Kernels without `IFA_PROTO`, such as that of RHEL 9, ignore [`MARK`] but keep this metric. It would apply to the
+/// address's prefix route, and a floating address has none. The value is "rmda" in ASCII.
+const METRIC_MARK: AddressAttribute = AddressAttribute::RoutePriority(0x726d_6461);
 
 impl Netlink {
     /// The floating addresses that this host holds, with their interfaces.
@@ -30,7 +33,7 @@ impl Netlink {
     /// Fails if another program has put the address on the interface.
     pub fn add_floating_address(&mut self, interface: u32, ip: IpAddr) -> io::Result<()> {
         let mut message = message(interface, ip);
-        message.attributes.push(MARK);
+        message.attributes.extend([MARK, METRIC_MARK]);
         if ip.is_ipv6() {
             // A deprecated address is never the source of the host's own connections (RFC 6724).
             let mut lifetimes = CacheInfo::default();
@@ -41,7 +44,11 @@ impl Netlink {
         self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_EXCL)
     }
 
+    /// Leaves the address alone if another program has added it.
     pub fn delete_floating_address(&mut self, interface: u32, ip: IpAddr) -> io::Result<()> {
+        if self.floating_addresses()?.get(&ip) != Some(&interface) {
+            return Ok(());
+        }
         let deleted = self.order(RouteNetlinkMessage::DelAddress(message(interface, ip)), 0);
         ignoring(&[libc::EADDRNOTAVAIL, libc::ENODEV], deleted)
     }
@@ -52,7 +59,7 @@ impl Netlink {
 }
 
 pub(super) fn is_floating(address: &AddressMessage) -> bool {
-    address.attributes.contains(&MARK)
+    address.attributes.contains(&MARK) || address.attributes.contains(&METRIC_MARK)
 }
 
 fn message(interface: u32, ip: IpAddr) -> AddressMessage {

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use anyhow::Result;
-use remuda_lab::{netns, wait_for};
+use remuda_lab::{built, netns, wait_for};
 use remuda_tests::talk::ask_tcp;
 
 use super::site::{LIMIT, Site, check_all_paths, reach};
@@ -21,6 +21,7 @@ fn a_fleet_works_on_hosts_like_those_of_providers() -> Result<()> {
     check_all_paths(&mut site, &containers, &["192.168.1.2", "192.168.2.2"])?;
     follows_local_routes(&site)?;
     reaches_the_relay_address(&site)?;
+    releases_an_address_without_a_protocol(&mut site)?;
     leaves_without_a_default_route(&mut site)
 }
 
@@ -30,6 +31,7 @@ fn leaves_without_a_default_route(site: &mut Site) -> Result<()> {
     site.leave()?;
     let left = site.sh("h2", "ip -br link | cut -d ' ' -f 1 | cut -d @ -f 1; nft list tables")?;
     assert_eq!(left.split_whitespace().collect::<Vec<_>>(), ["lo", "eth0"]);
+    assert!(site.sh("h2", "ip -br address")?.contains("192.168.2.201/32"), "the administrator's address stays");
     assert!(!site.sh("h1", "iptables -S OUTPUT")?.contains("-j ACCEPT"));
     Ok(())
 }
@@ -85,4 +87,26 @@ fn restores_forwarding(site: &Site) -> Result<()> {
         LIMIT,
         || Ok((!site.sh("h2", &format!("cat {switches}"))?.contains('0')).then_some(())),
     )
+}
+
+/// RHEL 9 stores an address without its protocol. The test replaces the agent's address with such a copy.
+fn releases_an_address_without_a_protocol(site: &mut Site) -> Result<()> {
+    site.remuda("address add 192.168.2.200 --announce")?;
+    let metric = wait_for("h2 holds the address", LIMIT, || {
+        let shown = site.sh("h2", "ip -o address show to 192.168.2.200")?;
+        Ok(shown.split_whitespace().skip_while(|word| *word != "metric").nth(1).map(str::to_owned))
+    })?;
+    site.kill_agent("h2")?;
+    site.sh(
+        "h2",
+        &format!(
+            "ip address delete 192.168.2.200/32 dev eth0; ip address add 192.168.2.200/32 dev eth0 metric {metric}
+             ip address add 192.168.2.201/32 dev eth0 metric 100"
+        ),
+    )?;
+    site.restart_agent("h2", &built("remuda"))?;
+    site.remuda("address rm 192.168.2.200")?;
+    let is_released = || Ok(site.sh("h2", "ip -o address show to 192.168.2.200")?.is_empty().then_some(()));
+    wait_for("h2 releases the address", LIMIT, is_released)?;
+    reach(&site.ns("c"), "192.168.2.201:8081", "w1").map(drop)
 }
