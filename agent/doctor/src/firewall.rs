@@ -31,6 +31,8 @@ const HTTPS_PORT: u16 = 443;
 const FORWARD6: &str = "firewall-forward6";
 /// The only check whose packets come from the other servers instead of all hosts.
 const ETCD: &str = "firewall-etcd";
+/// Part of [`Facts::unread`] if a signal ended the program that lists the rules.
+pub(crate) const KILLED: &str = "was ended by";
 
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
@@ -67,11 +69,11 @@ impl Facts {
 pub fn judge(facts: &Facts, uplinks: &[String], is_agent_here: bool) -> Vec<Finding> {
     let Some(ruleset) = &facts.ruleset else {
         let why = if facts.unread.is_empty() { "were not read" } else { &facts.unread };
-        return vec![SECTION.warn(
-            "firewall",
-            format!("the firewall rules {why}"),
-            "apt install nftables, then sudo remuda doctor",
-        )];
+        let fix = match why.contains(KILLED) {
+            true => "a newer nft has probably written the rules: run remuda doctor with that nft first on PATH",
+            false => "apt install nftables, then sudo remuda doctor",
+        };
+        return vec![SECTION.warn("firewall", format!("the firewall rules {why}"), fix)];
     };
     let foreign = Ruleset {
         chains: ruleset.chains.iter().filter(|chain| !chain.table.starts_with(OUR_TABLES)).cloned().collect(),

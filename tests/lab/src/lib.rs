@@ -24,6 +24,7 @@ mod lab;
 mod member;
 pub mod memory;
 pub mod netns;
+pub mod newer_nft;
 pub mod offload;
 mod options;
 pub mod process;

@@ -35,6 +35,10 @@ fn install(selection: &Selection) -> Result<()> {
         sandbox::remove_stale();
     }
     setup::unit()?;
+    if has(Group::Net) {
+        setup::debian_trees()?;
+        remuda_lab::newer_nft::command()?;
+    }
     if has(Group::Faults) {
         setup::chaos()?;
     }

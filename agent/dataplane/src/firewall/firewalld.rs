@@ -7,7 +7,7 @@ use std::io;
 use remuda_agent_model::devices::HOST_DEVICE;
 
 use super::command::run;
-use crate::netlink::netfilter::{generation, has_table};
+use crate::netlink::netfilter::{generation, has_table, names_interface};
 
 const TABLE: &str = "firewalld";
 const ZONE: &str = "--zone=trusted";
@@ -35,10 +35,11 @@ pub(super) fn withdraw() {
     }
 }
 
-/// None if firewalld has no table. Its rules are read directly, because `firewall-cmd` takes long to start.
+/// None if firewalld has no table. Its rules are read directly, because `firewall-cmd` takes long to start, and
+/// an older `nft` can crash on its sets.
 fn has_zone() -> io::Result<Option<bool>> {
     if !has_table(libc::NFPROTO_INET, TABLE) {
         return Ok(None);
     }
-    Ok(Some(run("nft", &["list", "table", "inet", TABLE], "")?.contains(&format!("\"{HOST_DEVICE}\""))))
+    names_interface(libc::NFPROTO_INET, TABLE, HOST_DEVICE).map(Some)
 }

@@ -26,7 +26,10 @@ impl Tables {
         let name = &self.name;
         let mut script = format!("{}table ip {name} {{\n{}}}\n", deletion(name), self.ipv4);
         script.extend(self.ipv6.iter().map(|chains| format!("table ip6 {name} {{\n{chains}}}\n")));
-        nft(&script).attempt(|| "write the nftables table for outbound traffic (is nftables installed?)")
+        // nft reads the sets of all tables before it adds a rule, and versions up to 1.1.1 crash on a named set that a
+        // later one has created. If the last command lists a table, nft 1.0.6 and later read only that table.
+        script += &format!("list table ip {name}\n");
+        nft(&script).attempt(|| "write the nftables table for outbound traffic")
     }
 
     /// The tables as the kernel has them, without counters.

@@ -11,6 +11,7 @@ use super::sockets::messages;
 const NFT_MSG_GETTABLE: u16 = 10 << 8 | 1;
 const NFT_MSG_DELTABLE: u16 = 10 << 8 | 2;
 const NFT_MSG_GETCHAIN: u16 = 10 << 8 | 4;
+const NFT_MSG_GETRULE: u16 = 10 << 8 | 7;
 const NFT_MSG_GETGEN: u16 = 10 << 8 | 16;
 const IPCTNL_MSG_CT_GET_STATS_CPU: u16 = 1 << 8 | 4;
 const NFNL_MSG_BATCH_BEGIN: u16 = 16;
@@ -20,6 +21,8 @@ const NLMSG_DONE: u16 = 3;
 const NFTA_TABLE_NAME: u16 = 1;
 const NFTA_CHAIN_TABLE: u16 = 1;
 const NFTA_CHAIN_NAME: u16 = 3;
+const NFTA_RULE_TABLE: u16 = 1;
+const NFTA_RULE_EXPRESSIONS: u16 = 4;
 const NFTA_GEN_ID: u16 = 1;
 const CTA_STATS_INSERT_FAILED: u16 = 9;
 /// `struct nfgenmsg`: family, version and resource.
@@ -33,6 +36,14 @@ pub(crate) fn has_table(family: libc::c_int, table: &str) -> bool {
 /// Whether the chain exists.
 pub(crate) fn has_chain(family: libc::c_int, table: &str, chain: &str) -> bool {
     request(NFT_MSG_GETCHAIN, 0, family, &[(NFTA_CHAIN_TABLE, table), (NFTA_CHAIN_NAME, chain)]).is_ok()
+}
+
+/// Whether a rule of the table contains exactly this interface name.
+pub(crate) fn names_interface(family: libc::c_int, table: &str, interface: &str) -> io::Result<bool> {
+    let rules = request(NFT_MSG_GETRULE, NLM_F_DUMP, family, &[(NFTA_RULE_TABLE, table)])?;
+    let name = [interface.as_bytes(), &[0]].concat();
+    let mut all = rules.iter().filter_map(|rule| attribute(rule.get(FAMILY_HEADER_BYTES..)?, NFTA_RULE_EXPRESSIONS));
+    Ok(all.any(|expressions| expressions.windows(name.len()).any(|bytes| bytes == name)))
 }
 
 /// Deletes the table with its contents, if it exists.

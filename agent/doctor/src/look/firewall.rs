@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::firewall::{Chain, Facts, Ruleset, legacy, nft, published, sources};
+use crate::firewall::{Chain, Facts, KILLED, Ruleset, legacy, nft, published, sources};
 
 /// For each family: the file that lists the legacy tables in use in this network namespace, and their program.
 const LEGACY_TABLES: [(&str, &str, &str); 2] =
@@ -91,6 +91,7 @@ fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = output.map_err(|error| format!("cannot be read: {program}: {error}"))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false if output.status.code().is_none() => Err(format!("cannot be read: {program} {KILLED} {}", output.status)),
         false => {
             let words = String::from_utf8_lossy(&output.stderr);
             Err(format!("cannot be read: {program}: {}", words.lines().next().unwrap_or("the command failed")))

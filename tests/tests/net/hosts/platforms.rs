@@ -3,10 +3,10 @@
 use std::net::UdpSocket;
 
 use anyhow::Result;
-use remuda_lab::{built, netns, wait_for};
+use remuda_lab::{built, netns, newer_nft, wait_for};
 use remuda_tests::talk::ask_tcp;
 
-use super::site::{LIMIT, Site, check_all_paths, reach};
+use super::site::{Container, LIMIT, Site, check_all_paths, reach};
 
 #[test]
 fn a_fleet_works_on_hosts_like_those_of_providers() -> Result<()> {
@@ -22,6 +22,7 @@ fn a_fleet_works_on_hosts_like_those_of_providers() -> Result<()> {
     follows_local_routes(&site)?;
     reaches_the_relay_address(&site)?;
     releases_an_address_without_a_protocol(&mut site)?;
+    shares_the_ruleset_with_another_nft(&mut site, &containers)?;
     leaves_without_a_default_route(&mut site)
 }
 
@@ -109,4 +110,29 @@ fn releases_an_address_without_a_protocol(site: &mut Site) -> Result<()> {
     let is_released = || Ok(site.sh("h2", "ip -o address show to 192.168.2.200")?.is_empty().then_some(()));
     wait_for("h2 releases the address", LIMIT, is_released)?;
     reach(&site.ns("c"), "192.168.2.201:8081", "w1").map(drop)
+}
+
+/// The agent of h1 has an older nft than the host's firewall, and that of h2 a newer one.
+fn shares_the_ruleset_with_another_nft(site: &mut Site, containers: &[Container]) -> Result<()> {
+    let newer = site.script("nft", &format!("exec {} \"$@\"", newer_nft::command()?))?;
+    let (nft, directory) = (newer.display(), newer.parent().unwrap().display());
+    let firewalld = "table inet firewalld { set banned { type ipv4_addr; }; chain zones { iifname remuda0 accept; }; }";
+    site.sh("h1", &format!("{nft} '{firewalld}; delete table ip remuda_1'"))?;
+    let agent =
+        site.script("with-nft", &format!("PATH={directory}:$PATH exec {} \"$@\"", built("remuda").display()))?;
+    site.kill_agent("h2")?;
+    site.sh("h2", "nft delete table ip remuda_2")?;
+    site.restart_agent("h2", &agent)?;
+    for container in containers {
+        reach(&container.ns, "198.51.100.2:80", "outside")?;
+    }
+    assert!(site.sh("h2", "nft list ruleset")?.contains("masquerade"));
+    let status = String::from_utf8(site.run("h1", "status")?.stdout)?;
+    assert!(!status.contains("firewalld"), "{status}");
+    // The doctor has to read every table. A later update of Debian 12 may correct its nft.
+    if site.sh("h1", "ulimit -c 0; nft list ruleset").is_err() {
+        let found = site.firewall_findings()?;
+        assert!(found.len() == 1 && found[0]["message"].to_string().contains("SIGSEGV"), "{found:?}");
+    }
+    site.sh("h1", &format!("{nft} delete table inet firewalld")).map(drop)
 }

@@ -41,6 +41,14 @@ impl Site {
         format!("{}{name}", self.prefix)
     }
 
+    /// Writes an executable shell script into the site's directory.
+    pub fn script(&self, name: &str, commands: &str) -> Result<PathBuf> {
+        let path = self.dir.join(name);
+        std::fs::write(&path, format!("#!/bin/sh -e\n{commands}\n"))?;
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+        Ok(path)
+    }
+
     /// Runs a shell script in a namespace and returns its output.
     pub fn sh(&self, on: &str, script: &str) -> Result<String> {
         netns::output(&self.ns(on), &["sh", "-ec", script])
