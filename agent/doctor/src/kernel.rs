@@ -80,11 +80,10 @@ fn version(facts: &Facts) -> Finding {
 fn btf(facts: &Facts) -> Finding {
     match facts.has_btf {
         true => SECTION.ok("btf", "/sys/kernel/btf/vmlinux exists"),
-        false => SECTION.fail(
+        false => SECTION.warn(
             "btf",
-            "/sys/kernel/btf/vmlinux is missing",
-            "boot a kernel with CONFIG_DEBUG_INFO_BTF (distribution kernels have it); in a \
-             container, mount the host's /sys",
+            "/sys/kernel/btf/vmlinux is missing: refused and reset connections of containers are not counted as failures",
+            "to count them, boot a kernel with CONFIG_DEBUG_INFO_BTF; in a container, mount the host's /sys",
         ),
     }
 }
@@ -234,7 +233,7 @@ mod tests {
             (Facts { version: Some((5, 15)), backports: Some(Err("no".into())), ..good() }, (Verdict::Fail, "version")),
             (Facts { version: Some((5, 15)), ..good() }, (Verdict::Warn, "version")),
             (Facts { version: None, ..good() }, (Verdict::Warn, "version")),
-            (Facts { has_btf: false, ..good() }, (Verdict::Fail, "btf")),
+            (Facts { has_btf: false, ..good() }, (Verdict::Warn, "btf")),
             (Facts { lockdown: "confidentiality".into(), ..good() }, (Verdict::Fail, "lockdown")),
             (Facts { programs: refused, ..good() }, (Verdict::Fail, "bpf")),
             (Facts { has_redirect_peer: Some(false), ..good() }, (Verdict::Fail, "redirect_peer")),

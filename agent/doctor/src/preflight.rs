@@ -29,7 +29,6 @@ pub struct Lock(#[expect(dead_code, reason = "held for its lock, released with t
 pub fn machine() -> Result<(), Obstacle> {
     root()?;
     kernel()?;
-    btf()?;
     bpffs()?;
     cgroup2().map(drop)
 }
@@ -74,16 +73,6 @@ fn kernel() -> Result<(), Obstacle> {
 pub(crate) fn kernel_version(release: &str) -> Option<(u32, u32)> {
     let mut parts = release.split(|c: char| !c.is_ascii_digit());
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-}
-
-fn btf() -> Result<(), Obstacle> {
-    if Path::new(BTF).exists() {
-        return Ok(());
-    }
-    Err(Obstacle(format!(
-        "{BTF} is missing: boot a kernel with CONFIG_DEBUG_INFO_BTF (distribution kernels have it); in a \
-         container, mount the host's /sys"
-    )))
 }
 
 pub(crate) fn has_bpffs() -> bool {

@@ -51,6 +51,26 @@ fn no_program_costs_the_verifier_more_than_the_ceiling_or_a_tenth_more_than_reco
     );
 }
 
+/// A kernel without BTF does not recognise the type of the context. Any kernel fails to do so if that type is renamed.
+#[test]
+fn every_program_loads_in_the_form_for_kernels_without_btf() {
+    let is_needed = |name: &str| name != remuda_abi::names::program::SOCK_RESET;
+    let load = |mut object: Vec<u8>| {
+        let name = b"\0__sk_buff\0";
+        let at = object.windows(name.len()).position(|bytes| bytes == name).unwrap();
+        object[at + 1] = b'x';
+        let mut ebpf = aya::EbpfLoader::new().btf(None).load(&object).unwrap();
+        load_programs(&mut ebpf, |name, _| is_needed(name)).map(|()| ebpf)
+    };
+    assert!(load(remuda_ebpf_object::decompress()).is_err(), "the usual form no longer needs the kernel's BTF");
+    let ebpf = load(remuda_agent::kernel::programs::object_without_kernel_btf().unwrap()).unwrap();
+    for (name, program) in ebpf.programs().filter(|(name, _)| is_needed(name)) {
+        let count = program.info().unwrap().verified_instruction_count().unwrap();
+        println!("{name}: {count} instructions");
+        assert!(count <= CEILING_INSTRUCTIONS, "{name}: {count}");
+    }
+}
+
 /// `6.18` of `6.18.5`.
 fn series() -> String {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").expect("a kernel has a version");

@@ -6,6 +6,7 @@
 
 mod filter_query;
 mod fingerprint;
+mod kernel_btf;
 mod loading;
 mod native;
 mod netpolicy;
@@ -31,6 +32,7 @@ use remuda_abi::netpolicy::cache_sets;
 use remuda_abi::stage::Stage;
 
 use self::fingerprint::Build;
+pub use self::kernel_btf::object_without_kernel_btf;
 use self::loading::Inventory;
 use self::probe::ENTRY_POINTS;
 pub(crate) use self::probe::kernel_clears_tunnel_gso;
@@ -100,7 +102,7 @@ impl Programs {
         probe::enable_jit()?;
         pins.prepare()?;
         pins::recover_maps(pins)?;
-        let object = remuda_ebpf_object::decompress();
+        let object = kernel_btf::object()?;
         let parsed = Object::parse(&object).attempt(|| "read the embedded eBPF object")?;
         let (mut layouts, sections) = (layout::of_object(&parsed), loading::sections(&parsed));
         drop(parsed);

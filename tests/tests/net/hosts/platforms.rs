@@ -23,6 +23,7 @@ fn a_fleet_works_on_hosts_like_those_of_providers() -> Result<()> {
     reaches_the_relay_address(&site)?;
     releases_an_address_without_a_protocol(&mut site)?;
     shares_the_ruleset_with_another_nft(&mut site, &containers)?;
+    starts_without_btf(&mut site, &containers)?;
     leaves_without_a_default_route(&mut site)
 }
 
@@ -135,4 +136,21 @@ fn shares_the_ruleset_with_another_nft(site: &mut Site, containers: &[Container]
         assert!(found.len() == 1 && found[0]["message"].to_string().contains("SIGSEGV"), "{found:?}");
     }
     site.sh("h1", &format!("{nft} delete table inet firewalld")).map(drop)
+}
+
+/// Raspberry Pi OS lacks this file. The test can only hide it.
+fn starts_without_btf(site: &mut Site, containers: &[Container]) -> Result<()> {
+    let inner = format!("mount -t tmpfs none /sys/kernel/btf; exec {} \"$@\"", built("remuda").display());
+    let program =
+        site.script("without-btf", &format!("exec unshare -m --propagation slave sh -ec '{inner}' sh \"$@\""))?;
+    site.kill_agent("h2")?;
+    site.sh("h2", "nft delete table ip remuda_2")?;
+    site.restart_agent("h2", &program)?;
+    // The new agent writes the table after it has attached its programs.
+    reach(&containers[1].ns, "198.51.100.2:80", "outside")?;
+    for to in ["192.168.1.2:8082", "192.168.2.2:8082"] {
+        reach(&site.ns("c"), to, "w2")?;
+    }
+    reach(&site.ns("c"), "192.168.2.2:8081", "w1")?;
+    reach(&containers[1].ns, &format!("{}:80", containers[0].ip), "w1").map(drop)
 }

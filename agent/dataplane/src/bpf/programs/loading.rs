@@ -94,7 +94,7 @@ impl Programs {
             loader.map_pin_path(name, self.pins.map(name));
         }
         // A reused program has no instructions, so they come from the object. Its maps stay open until they are loaded.
-        let mut fresh = loader.load(&remuda_ebpf_object::decompress()).attempt(|| "read the eBPF object again")?;
+        let mut fresh = loader.load(&super::kernel_btf::object()?).attempt(|| "read the eBPF object again")?;
         let loaded: Vec<String> = self.inventory.ready.keys().cloned().collect();
         for name in &loaded {
             if self.reusable(name).is_none() {

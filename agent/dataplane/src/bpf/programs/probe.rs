@@ -55,7 +55,7 @@ fn enable_jit_at(setting: &Path) -> Result<(), KernelError> {
 ///
 /// Needs root and takes about a second. The error names the first map or program that the kernel rejects.
 pub fn verify_on_this_kernel() -> Result<(), KernelError> {
-    let loaded = EbpfLoader::new().load(&remuda_ebpf_object::decompress());
+    let loaded = EbpfLoader::new().load(&super::kernel_btf::object()?);
     let mut ebpf = loaded.map_err(|error| root_cause(&error)).attempt(|| "create the eBPF maps")?;
     let stages = Stage::ALL.into_iter().filter(|stage| stage.is_needed(false, true)).map(Stage::program);
     // The socket hooks use the newest helpers and are quick to verify, so they go first.
