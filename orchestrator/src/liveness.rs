@@ -11,7 +11,7 @@ use remuda_decide::detector::tunnel::{Failure, Pair, TunnelJudge};
 use remuda_decide::detector::{self, Alarm, Detector};
 use remuda_decide::report::{self, Standing};
 use remuda_decide::restore;
-use remuda_decide::state::State;
+use remuda_decide::state::{Node, State};
 use remuda_sys::watchdog::Watchdog;
 use tokio::task::JoinHandle;
 
@@ -48,10 +48,8 @@ impl Liveness {
 
     /// The previous leader at `ip` has failed, and probably its host with it. That host gets a shorter grace period.
     pub(crate) fn distrust(&self, state: &State, ip: &str) {
-        for node in state.nodes.values() {
-            if node.facts.underlay_ip == ip || node.facts.frontend_ips.iter().any(|own| own == ip) {
-                self.detector().restore_after_failover(node.id, node.loss, self.now_ms());
-            }
+        for node in hosts_at(state, ip) {
+            self.detector().restore_after_failover(node.id, node.loss, self.now_ms());
         }
     }
 
@@ -89,8 +87,8 @@ impl Liveness {
         }
     }
 
-    /// Lets time pass.
-    fn tick(&self, state: &State) -> Vec<Alarm> {
+    /// Lets time pass. `own_ip` is the address of this server.
+    fn tick(&self, state: &State, own_ip: &str) -> Vec<Alarm> {
         // Hosts may be unable to find a restored server, so none is judged while it waits for them.
         if state.restore.is_waiting {
             return Vec::new();
@@ -105,6 +103,7 @@ impl Liveness {
             added.for_each(|node| detector.restore(node.id, node.loss, self.now_ms()));
         }
         detector.retain(|node_id| state.nodes.contains_key(&node_id));
+        hosts_at(state, own_ip).for_each(|node| detector.runs_server(node.id, self.now_ms()));
         detector.tick(self.now_ms())
     }
 
@@ -138,6 +137,14 @@ impl Liveness {
     fn detector(&self) -> MutexGuard<'_, Detector> {
         self.detector.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The hosts that have this address.
+fn hosts_at<'a>(state: &'a State, ip: &'a str) -> impl Iterator<Item = &'a Arc<Node>> {
+    state
+        .nodes
+        .values()
+        .filter(move |node| node.facts.underlay_ip == ip || node.facts.frontend_ips.iter().any(|own| own == ip))
 }
 
 /// A detector that awaits every host of the state.
@@ -180,7 +187,7 @@ pub async fn watch(fleet: Weak<Fleet>) {
         if idle.elapsed() < WRITE_MAX && state.fleet.is_default() {
             watchdog.alive(Instant::now());
         }
-        let raised = fleet.liveness.tick(&state);
+        let raised = fleet.liveness.tick(&state, remuda_api::authority::host(&fleet.address));
         raised.iter().for_each(|alarm| log(&state, alarm));
         alarms.extend(raised);
         let is_idle = alarms.is_empty() && !fleet.is_due() && fleet.liveness.news(&state).is_empty();
@@ -236,7 +243,7 @@ mod tests {
     use super::*;
     use crate::pki::Ca;
     use crate::store::redb::RedbStore;
-    use remuda_decide::state::{Live, Node};
+    use remuda_decide::state::Live;
 
     #[test]
     fn a_host_that_has_tried_every_step_is_ready_also_while_something_ends_or_fails_there() {

@@ -118,3 +118,21 @@ fn an_agent_a_day_ahead_or_behind_is_no_dead_host_and_nothing_moves() {
     assert!(log.contains("not valid yet"), "the host does not say that its clock is behind:\n{log}");
     super::end(crowd);
 }
+
+#[test]
+fn the_only_host_keeps_serving_while_its_agent_gets_no_cpu() {
+    let crowd = super::crowd("f-stall", 1, 1);
+    let (outside, published) = (crowd.outside().unwrap(), crowd.published("h1").unwrap());
+    let flows = Flows::open("from outside", &outside, published, 3).unwrap();
+    let connects = Connects::start("from outside", &outside, &published.to_string(), 15).unwrap();
+    let wait_for_state = |state: &str| {
+        wait_for(state, LIMIT, || Ok((crowd.host_states()?["h1"] == state).then_some(()))).unwrap();
+    };
+    let frozen = crowd.fleet.lab.freeze("h1").unwrap();
+    wait_for_state("control-lost");
+    frozen.thaw().unwrap();
+    wait_for_state("ready");
+    [flows.stop(), connects.stop()].iter().for_each(Tally::assert_clean);
+    assert!(crowd.fleet.list(&["events"]).unwrap().iter().all(|event| event["kind"] != "host-dead"));
+    super::end(crowd);
+}

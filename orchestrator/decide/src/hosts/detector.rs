@@ -47,6 +47,9 @@ const RESTART_GRACE_MS: u64 = 10_000;
 const FAILOVER_GRACE_MS: u64 = 5_500;
 /// How long a host whose agent is silent keeps what runs there, as long as its kernel answers.
 pub const CONTROL_LOST_TIMEOUT_MS: u64 = 300_000;
+/// How long after its last report a host counts as alive because the server runs on it. That covers a machine that
+/// swaps, and limits the outage if the host's agent and network have really failed.
+const OWN_HOST_GRACE_MS: u64 = 60_000;
 
 pub struct Detector {
     hosts: BTreeMap<u32, Host>,
@@ -120,6 +123,15 @@ impl Detector {
                     host.vouched(signal, voucher, made_at_ms.saturating_sub(age_ms.into()));
                 }
             }
+        }
+    }
+
+    /// The server runs on this host, which proves that its kernel works, as an answered probe does.
+    pub fn runs_server(&mut self, node_id: u32, now_ms: u64) {
+        if let Some(host) =
+            self.hosts.get_mut(&node_id).filter(|host| host.has_reported_within(OWN_HOST_GRACE_MS, now_ms))
+        {
+            host.vouched(Signal::Probe, node_id, now_ms);
         }
     }
 

@@ -219,7 +219,11 @@ impl Host {
     }
 
     pub(super) fn is_reporting(&self, now_ms: u64) -> bool {
-        self.is_heard && now_ms.saturating_sub(self.lease_ms) < SUSPECT_AFTER_MS
+        self.has_reported_within(SUSPECT_AFTER_MS, now_ms)
+    }
+
+    pub(super) fn has_reported_within(&self, age_ms: u64, now_ms: u64) -> bool {
+        self.is_heard && now_ms.saturating_sub(self.lease_ms) < age_ms
     }
 
     /// It would be lost now.

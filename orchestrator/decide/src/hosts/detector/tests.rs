@@ -338,3 +338,27 @@ fn alarms_name_the_hosts_and_what_to_do() {
     let said = "its agent has been down for 5 min: its containers are rescheduled on other hosts";
     assert_eq!(alarm(&gone, |id| format!("h{id}")), (EventKind::ControlLost, Some(2), said.into()));
 }
+
+#[test]
+fn a_server_vouches_for_its_own_host_for_a_minute_and_for_no_other() {
+    let run = |fleet: &mut Fleet, ms: u64| {
+        for _ in 0..ms / TICK_MS {
+            fleet.detector.runs_server(1, fleet.now_ms);
+            fleet.run(TICK_MS);
+        }
+    };
+    let mut fleet = Fleet::of(2);
+    run(fleet.set(&[1, 2], Silent), 5_000);
+    assert_eq!([fleet.state(1), fleet.state(2)], [HostState::ControlLost, HostState::Dead]);
+    assert!(fleet.reason(1).ends_with("; the host is running but its agent does not respond"), "{}", fleet.reason(1));
+    run(&mut fleet, 55_000);
+    assert_eq!(fleet.losses(), [Loss::None, Loss::Lost]);
+    run(&mut fleet, 5_000);
+    assert_eq!((fleet.state(1), fleet.verdict(1).loss), (HostState::Dead, Loss::Lost));
+
+    // A restored server can have the address of a host that no longer exists.
+    let mut restored = Fleet::empty(1);
+    restored.detector.restore(1, Loss::None, 0);
+    run(restored.set(&[1], Silent), RESTART_GRACE_MS);
+    assert_eq!(restored.state(1), HostState::Dead);
+}

@@ -44,6 +44,9 @@ fn finding(verdict: &Verdict, epoch_ms: u64, name_of: impl Fn(u32) -> String) ->
         Cause::AgentCutOff => {
             format!("{silence}; its agent responds to {who} but cannot reach the server")
         }
+        Cause::AgentGone if names.is_empty() => {
+            format!("{silence}; the host is running but its agent does not respond")
+        }
         Cause::AgentGone => format!("{silence}; the host responds to {who} but its agent does not"),
         Cause::Silent if verdict.state == HostState::Suspect => format!("{silence}; the host is not responding"),
         Cause::Silent if names.is_empty() => format!("{silence}, and no other host can reach it"),
