@@ -305,7 +305,7 @@ pub(crate) fn reachable_services(state: &State, containers: &[&Arc<state::Contai
 }
 
 /// As others see it. While its host is suspect it is avoided if its service has members elsewhere, and keeps its flows;
-/// when its host is lost it is gone. While its host is dead and not lost (the brake holds) it is silent. One that is unhealthy, or on its way out, keeps the flows it has.
+/// when its host is lost it takes no new flows. While its host is dead and not lost (the brake holds) it is silent. One that is unhealthy, or on its way out, keeps the flows it has.
 fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u32>) -> Option<Endpoint> {
     if container.node_id == 0 || container.endpoint_id == 0 {
         return None;
@@ -350,7 +350,14 @@ pub(crate) fn standing(state: &State, container: &state::Container, reachable: &
     }
     let is_avoided = state.is_avoided(container.node_id) && reachable.contains(&container.service_id);
     let serving = container.is_serving() && !is_lost && !is_avoided && !container.is_ejected();
-    Standing { serving, draining: !serving && !is_lost && container.is_alive() }
+    // A reset sends clients to another container. Without one, or if this one still answers, it only does harm.
+    let is_gone = is_lost && !is_kernel_alive(state, container.node_id) && reachable.contains(&container.service_id);
+    Standing { serving, draining: !serving && !is_gone && container.is_alive() }
+}
+
+/// Whether the host is lost only because its agent is down.
+fn is_kernel_alive(state: &State, node_id: u32) -> bool {
+    state.is_lost(node_id) && state.host_state(node_id) == HostState::ControlLost
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ fn changed_hosts(old: &State, new: &State) -> BTreeSet<u32> {
     fn visible(state: &State, id: u32) -> impl PartialEq {
         let facts = state.nodes.get(&id).map(|node| (&node.name, &node.facts.underlay_ip, &node.facts.arch));
         let standing = [state.is_lost(id), state.is_avoided(id), state.host_state(id) == HostState::Dead];
-        (facts, standing, state.fleet.settings.host_access)
+        (facts, standing, super::is_kernel_alive(state, id), state.fleet.settings.host_access)
     }
     let ids = new.nodes.keys().chain(old.nodes.keys().filter(|id| !new.nodes.contains_key(id)));
     ids.copied().filter(|id| visible(old, *id) != visible(new, *id)).collect()

@@ -53,3 +53,24 @@ fn an_alias_and_a_sidekick_are_told_to_all_and_a_link_to_the_containers_that_hav
     let told = self::told(&state, &container).expect("its service is there");
     assert_eq!(told.links, [link("mysql", "shop", "db"), link("prices", "billing", "api")]);
 }
+
+#[test]
+fn connections_to_a_lost_host_are_reset_only_if_it_is_silent_and_another_container_serves() {
+    use crate::reconcile::tests::{add_host, declare_service, first_host, fleet, lose, service, settle, step};
+
+    for (host_count, host_state, is_kept) in
+        [(1, HostState::Dead, true), (2, HostState::Dead, false), (2, HostState::ControlLost, true)]
+    {
+        let mut state = fleet();
+        (1..=host_count).for_each(|number| add_host(&mut state, number));
+        // The host port leaves no place for a replacement.
+        declare_service(&mut state, "db", service(host_count, 0, Some(5432)));
+        settle(&mut state);
+        let lost = first_host(&state);
+        lose(&mut state, lost);
+        state.live.get_mut(&lost).unwrap().state = host_state;
+        step(&mut state);
+        let endpoint = Shared::of(&state).endpoints.into_iter().find(|endpoint| endpoint.node_id == lost).unwrap();
+        assert_eq!((endpoint.serving, endpoint.draining), (false, is_kept), "{host_count} hosts, {host_state:?}");
+    }
+}
