@@ -6,6 +6,7 @@ pub mod directory;
 pub mod durable;
 pub mod machine;
 pub mod metrics;
+pub mod priority;
 pub mod problems;
 pub mod programs;
 pub mod supervise;

@@ -175,8 +175,9 @@ impl<'a> Git<'a> {
         fs::write(self.path("stdin"), input)?;
         let home = std::path::absolute(self.home.path())?;
         let inherited = PROXY_VARIABLES.into_iter().chain(["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "GIT_EXEC_PATH"]);
-        Command::new("git")
-            .args(arguments)
+        let mut git = Command::new("git");
+        remuda_sys::priority::Normal::prepare().apply_to(&mut git);
+        git.args(arguments)
             .current_dir(&home)
             .env_clear()
             .envs(inherited.filter_map(|name| Some((name, std::env::var_os(name)?))))

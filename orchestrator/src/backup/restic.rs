@@ -180,6 +180,7 @@ impl Restic {
 /// Returns None after `limit`. Then, and if the future is dropped, the program gets SIGINT, so that restic removes its
 /// lock. Other hosts could remove that only after 30 minutes.
 async fn run_interruptibly(mut command: tokio::process::Command, limit: Duration) -> Result<Option<ExitStatus>> {
+    remuda_sys::priority::Normal::prepare().apply_to(command.as_std_mut());
     let mut child = command.kill_on_drop(true).spawn()?;
     let (mut sender, receiver) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {

@@ -151,7 +151,7 @@ pub const CRATES: &[Crate] = &[
     },
     Crate {
         directory: "orchestrator/ingress",
-        rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-routes"], &["aya"]),
+        rule: Rule::Own(&["remuda-api", "remuda-decide", "remuda-routes", "remuda-sys"], &["aya"]),
     },
     Crate {
         directory: "orchestrator/control",

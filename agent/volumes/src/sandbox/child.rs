@@ -113,6 +113,7 @@ pub(super) async fn spawn(root: Root, command: Command, activity: Activity) -> R
 
 fn start(root: Root, command: Command) -> Result<(std::process::Child, OwnedFd)> {
     let has_pid_namespace = !root.has_network;
+    let priority = remuda_sys::priority::Normal::prepare();
     root.enter()?;
     // A container manager may have taken the only listener that a process can have.
     if command.keeps_labels
@@ -126,6 +127,7 @@ fn start(root: Root, command: Command) -> Result<(std::process::Child, OwnedFd)>
     }
     let stdio = |descriptor: Option<OwnedFd>| descriptor.map_or_else(Stdio::null, Stdio::from);
     let mut process = std::process::Command::new(format!("{PROGRAMS}/{}", command.name));
+    priority.apply_to(&mut process);
     process.arg0(command.name).args(command.args).env_clear().envs(command.environment);
     process.envs([("PATH", PROGRAMS), ("HOME", "/root"), ("LC_ALL", "C"), ("TZ", "UTC")]);
     process.stdin(stdio(command.stdin)).stdout(stdio(command.stdout)).stderr(Stdio::piped()).process_group(0);

@@ -63,6 +63,7 @@ pub(super) async fn run(mut command: Command, input: &[u8], access: &Access) -> 
     command.stdin(stdin).stdout(output.try_clone()?).stderr(output.try_clone()?).process_group(0);
     let rules = landlock_rules(Path::new(command.get_program()), access).map_err(io::Error::other)?;
     let (mut rules, user_id, server) = (Some(rules), user_id(), getpid());
+    remuda_sys::priority::Normal::prepare().apply_to(&mut command);
     let confine = move || {
         if let Some(id) = user_id {
             setgroups(&[])?;

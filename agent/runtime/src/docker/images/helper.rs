@@ -28,6 +28,7 @@ pub(super) async fn login(registry: &str) -> Result<Option<RegistryLogin>, Strin
 
 async fn run(helper: &Helper) -> std::io::Result<std::process::Output> {
     let mut command = Command::new(&helper.program);
+    remuda_sys::priority::Normal::prepare().apply_to(command.as_std_mut());
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn()?;
     if let Some(mut stdin) = child.stdin.take() {

@@ -123,6 +123,7 @@ fn enter(
     if go.read(&mut byte).unwrap_or(0) == 0 {
         return 1;
     }
+    remuda_sys::priority::reset_own();
     for (namespace, kind) in &namespaces {
         if let Err(e) = setns(namespace, *kind) {
             let _ = report.write_all(words("enter the container's namespaces", e.into()).as_bytes());

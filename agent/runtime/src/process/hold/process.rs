@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::signal::{SigHandler, SigSet, SigmaskHow, Signal, signal, sigprocmask};
 use nix::unistd::{ForkResult, Pid, chdir, execve, fork, sethostname, setsid};
+use remuda_api::ingress;
 
 use super::limits::Limits;
 use super::log::Source;
@@ -178,8 +179,10 @@ fn first_process(
         return 1;
     }
     drop(go);
-    // The agent's protection from the kernel's memory killer is its own.
-    let _ = std::fs::write("/proc/self/oom_score_adj", "0");
+    // Of all containers, only the ingress proxy keeps the agent's priority.
+    if (unit.spec.stack.as_str(), unit.spec.service.as_str()) != (ingress::STACK, ingress::SERVICE) {
+        remuda_sys::priority::reset_own();
+    }
     // Blocked, not ignored: they wait for init::wait_for.
     let blocked = sigprocmask(SigmaskHow::SIG_BLOCK, Some(&SigSet::all()), None);
     let ready = blocked
