@@ -67,7 +67,9 @@ impl Disks {
     async fn directories(&self) -> Vec<Directory> {
         let mut all = Vec::new();
         if let Some((engine, root_dir)) = self.engine.as_ref().and_then(|engine| Some((engine, engine.root_dir()?))) {
-            if let Ok(socket) = UnixStream::connect(engine.socket()).await {
+            if let Ok(path) = engine.active_socket()
+                && let Ok(socket) = UnixStream::connect(path).await
+            {
                 // The engine may have a mount namespace of its own, and so may this agent.
                 let pid = socket.peer_cred().ok().and_then(|peer| peer.pid()).filter(|pid| *pid > 0);
                 let process = Path::new("/proc").join(pid.map_or("self".to_owned(), |pid| pid.to_string()));

@@ -1,5 +1,6 @@
 //! Operating-system helpers that the agent's crates and the server share.
 
+pub mod activation;
 pub mod clock;
 pub mod descriptor;
 pub mod directory;

@@ -19,6 +19,10 @@ pub(super) async fn look(socket: Option<&Path>) -> Facts {
     if socket == Path::new(DEFAULT_SOCKET) && !socket.exists() {
         return Facts::default();
     }
+    if remuda_sys::activation::Daemon::default().is_stopped(socket) {
+        let engine = Some(Err(remuda_sys::activation::STOPPED.into()));
+        return Facts { socket: Some(socket.display().to_string()), engine };
+    }
     let engine = match tokio::time::timeout(ANSWER_LIMIT, ask(socket)).await {
         Ok(answer) => answer.map_err(|error| words(&error)),
         Err(_) => Err(format!("no response within {} s", ANSWER_LIMIT.as_secs())),

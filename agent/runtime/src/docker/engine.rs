@@ -9,6 +9,7 @@ use std::time::Duration;
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 use remuda_api::link::{AnonymousVolume, DataSource, VolumeInventory};
+use remuda_sys::activation::{self, Daemon};
 use tokio::sync::{Notify, watch};
 
 /// The oldest API this agent speaks: Docker 20.10's.
@@ -26,6 +27,7 @@ pub struct Engine(Arc<Inner>);
 
 struct Inner {
     socket: PathBuf,
+    daemon: Mutex<Daemon>,
     /// What both sides speak; the newest of ours until the engine was heard.
     api: Mutex<(usize, usize)>,
     state: watch::Sender<EngineState>,
@@ -68,6 +70,7 @@ impl Engine {
         let state = watch::Sender::new(state);
         Engine(Arc::new(Inner {
             socket: socket.into(),
+            daemon: Mutex::default(),
             api: Mutex::new(newest_api()),
             state,
             volumes_changed: Notify::new(),
@@ -79,6 +82,14 @@ impl Engine {
 
     pub fn socket(&self) -> &Path {
         &self.0.socket
+    }
+
+    /// The socket for a new connection. Fails if Docker has been stopped, because connecting would start it again.
+    pub fn active_socket(&self) -> Result<&Path, EngineError> {
+        if self.0.daemon.lock().unwrap_or_else(PoisonError::into_inner).is_stopped(&self.0.socket) {
+            return Err(EngineError::Silent(activation::STOPPED.into()));
+        }
+        Ok(&self.0.socket)
     }
 
     /// The directory of its images, containers and volumes, in its own mount namespace. None until it has answered.
@@ -194,7 +205,7 @@ impl Engine {
     pub(super) fn client(&self, limit: Duration) -> Result<Docker, EngineError> {
         let (major_version, minor_version) = *self.api();
         let version = ClientVersion { major_version, minor_version };
-        let socket = self.0.socket.to_string_lossy();
+        let socket = self.active_socket()?.to_string_lossy();
         Docker::connect_with_unix(&socket, limit.as_secs(), &version).map_err(|error| self.error(error))
     }
 

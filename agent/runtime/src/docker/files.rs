@@ -179,7 +179,7 @@ pub(super) async fn where_the_engine_is<T: Send + 'static>(
     engine: &Engine,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let (socket, (send, done)) = (engine.socket().to_owned(), oneshot::channel());
+    let (socket, (send, done)) = (engine.active_socket().map_err(io::Error::other)?.to_owned(), oneshot::channel());
     std::thread::Builder::new().name("remuda-files".into()).spawn(move || {
         let entered = namespace(&socket).and_then(|namespace| {
             // Threads share root and folder, which are others over there.

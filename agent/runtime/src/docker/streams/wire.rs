@@ -76,7 +76,7 @@ impl Drop for Connection {
 }
 
 async fn ask(engine: &Engine, request: Builder, body: String) -> Result<Pieces, EngineError> {
-    let stream = UnixStream::connect(engine.socket()).await.map_err(|error| lost(engine, &error))?;
+    let stream = UnixStream::connect(engine.active_socket()?).await.map_err(|error| lost(engine, &error))?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| lost(engine, &error))?;
     let connection = Connection(tokio::spawn(async move { drop(connection.with_upgrades().await) }));
