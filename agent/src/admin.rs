@@ -1,6 +1,6 @@
 //! The admin socket: one JSON object per line in, one per line out; for root on this host, tests and `remuda leave`.
 //!
-//! `{"do": "status"}`, `counters`, `desired`, `observed`, `plan`, `assignment`, `leave`. An answer has `error` if
+//! `{"do": "status"}`, `counters`, `desired`, `observed`, `plan`, `assignment`, `leave`, `shutdown`. An answer has `error` if
 //! there is nothing else to say. `{"do": "see", "question": …}` (a [`remuda_api::see::Question`]) is answered by any number
 //! of lines and a last one, `{"done": true}` or `error`.
 
@@ -147,7 +147,13 @@ async fn answer(line: &str, agent: &Agent) -> Value {
             json!({ "assignment": shown.told.as_ref().map(|told| without_passwords(&told.assignment())) })
         }
         Some("leave") => leave(agent).await,
-        _ => json!({ "error": "expected one of status, counters, desired, observed, plan, assignment, see, leave" }),
+        Some("shutdown") => {
+            let floating = agent.peers.floating().view.subscribe();
+            json!({ "still_running": agent.shutdown.run(agent.shown.clone(), floating).await })
+        }
+        _ => json!({
+            "error": "expected one of status, counters, desired, observed, plan, assignment, see, leave, shutdown"
+        }),
     }
 }
 

@@ -29,6 +29,7 @@ use crate::reconcile::{Ended, Parts, Reconciler};
 use crate::runner::{Health, Runner};
 use crate::runtime::{DockerOptions, Runtimes, docker};
 use crate::see::drops::Lately;
+use crate::shutdown::Shutdown;
 use crate::source::{Assignments, file, stream};
 use crate::tasks::{self, Inputs};
 use crate::{admin, cni, external_dns, kubernetes, leftovers, preflight, telemetry};
@@ -178,6 +179,7 @@ async fn serve(
         stats,
         volumes: handle,
         health: runner.health(),
+        shutdown: Shutdown { phase: reconciler.shutdown.clone(), engine: host.engine.clone() },
         node_id,
         options: Arc::new(options.clone()),
         flow_rates: options.flow_rates,

@@ -15,6 +15,7 @@ use crate::reconcile::{Parts, Request};
 use crate::runner::Health;
 use crate::see::drops::Lately;
 use crate::see::{HostHandles, Observer};
+use crate::shutdown::Shutdown;
 
 /// What every task of the agent may see.
 #[derive(Clone)]
@@ -41,6 +42,7 @@ pub struct Agent {
     /// None without Docker or without a server.
     pub(crate) volumes: Option<remuda_agent_volumes::Volumes>,
     pub(crate) health: Health,
+    pub(crate) shutdown: Shutdown,
 }
 
 impl Agent {

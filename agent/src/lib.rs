@@ -36,6 +36,7 @@ pub mod reconcile;
 mod report;
 mod runner;
 mod see;
+mod shutdown;
 pub mod source;
 mod tasks;
 pub mod telemetry;

@@ -29,6 +29,7 @@ use crate::desired::Desired;
 use crate::kernel::Watch;
 use crate::permits;
 use crate::plan::{Differences, History};
+use crate::shutdown::Phase;
 use crate::source::Assignments;
 use crate::told::Told;
 use breaks::Breaks;
@@ -71,6 +72,7 @@ pub struct Reconciler {
     began: Instant,
     /// Who ends us should this loop hang.
     watchdog: Watchdog,
+    pub(crate) shutdown: watch::Sender<Phase>,
 }
 
 /// The last good assignment as this host's objects.
@@ -146,6 +148,7 @@ impl Reconciler {
                 node_id,
                 began,
                 watchdog,
+                shutdown: watch::Sender::new(Phase::Running),
             },
             see,
         )
@@ -177,6 +180,7 @@ impl Reconciler {
         let (mut look, mut again_ms) = (Look::All, None);
         let mut audit = Audit { is_on: false, over: Instant::now() };
         let (mut permits, breaks) = (self.parts.permits.clone(), self.breaks.clone());
+        let mut shutdown = self.shutdown.subscribe();
         loop {
             if look != Look::None {
                 again_ms = self.settle(look).await;
@@ -190,6 +194,7 @@ impl Reconciler {
                 () = std::future::ready(()), if self.is_round_owed => Look::Remembered,
                 () = breaks.past(shown), if shown != self.current.progress.reached => self.show_generation(),
                 () = permits::news(&mut permits) => Look::Remembered,
+                Ok(()) = shutdown.changed() => Look::Remembered,
                 Ok(()) = next(deletions.as_ref()) => Look::All,
                 () = std::future::ready(()), if audit.is_on => self.audit(&mut audit).await,
                 () = tokio::time::sleep(wait.min(LOOK_EVERY)) => Look::All,
@@ -258,6 +263,12 @@ impl Reconciler {
         self.read_assignment();
         self.enforce_policy().await;
         self.current.desired.clone()
+    }
+
+    /// The desired state after leases and a shutdown have been applied, and the milliseconds until the next lease expires.
+    fn effective(&self, assigned: &Arc<Desired>) -> (Arc<Desired>, Option<u64>) {
+        let (permitted, expires_in_ms) = permits::permitted(self.parts.permits.as_ref(), assigned);
+        (self.shutdown.borrow().apply(permitted), expires_in_ms)
     }
 
     /// Goes by the newest assignment if it is good; else by the last good one, and says why.

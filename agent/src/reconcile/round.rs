@@ -14,7 +14,6 @@ use crate::desired::Desired;
 use crate::health::rota::join;
 use crate::kernel::inbound_flows;
 use crate::observed::{Observed, Unit, UnitState};
-use crate::permits;
 use crate::plan::{Plan, drains, plan_by};
 
 /// How a round ended.
@@ -40,7 +39,7 @@ impl Reconciler {
         self.is_round_owed = false;
         self.parts.names.lock().await.mend();
         let Some(told) = self.take_assignment().await else { return Ok(Round::Settled(None)) };
-        let (whole, lapses_in_ms) = permits::permitted(self.parts.permits.as_ref(), &told);
+        let (whole, lapses_in_ms) = self.effective(&told);
         let Found { observed, unlisted, plan, at_ms } = self.look(look, &whole).await?;
         self.failures.follow(whole.generation);
         self.failures.keep_planned(&plan.actions, &self.parts.problems);
@@ -65,7 +64,7 @@ impl Reconciler {
     /// A round that leaves units alone, and so needs no look at their devices. A whole one has to follow.
     pub(super) async fn glance(&mut self, may_show: impl FnOnce(&Reconciler) -> bool) {
         let Some(told) = self.take_assignment().await else { return };
-        let (whole, _) = permits::permitted(self.parts.permits.as_ref(), &told);
+        let (whole, _) = self.effective(&told);
         let Found { observed, unlisted, mut plan, at_ms } = match self.look(Look::Forwarding, &whole).await {
             Ok(found) => found,
             Err(problem) => return self.parts.problems.set("observe", problem),

@@ -11,7 +11,6 @@ use super::Reconciler;
 use super::steps::chunks;
 use crate::action::Action;
 use crate::desired::Desired;
-use crate::permits::permitted;
 
 /// Units created or started at the same time: namespaces are made under one kernel lock, more gain nothing.
 const UNITS_AT_ONCE: usize = 8;
@@ -60,9 +59,7 @@ impl Reconciler {
 
     fn still_wants(&self, wanted: &Desired, action: &Action) -> bool {
         let now = self.current.desired.as_ref().zip(action.unit());
-        now.is_some_and(|(told, unit)| {
-            permitted(self.parts.permits.as_ref(), told).0.units.get(unit) == wanted.units.get(unit)
-        })
+        now.is_some_and(|(told, unit)| self.effective(told).0.units.get(unit) == wanted.units.get(unit))
     }
 
     /// What it means for units is for the next round to find out.

@@ -20,6 +20,7 @@ use crate::kernel::floating::{Link, NeighbourSocket, links};
 use crate::kernel::netlink::Netlink;
 use crate::peers::Peers;
 use crate::runner::{Next, Outcome, Step, blocking};
+use crate::shutdown::Phase;
 
 /// An election keeps its pace while one of its addresses fails.
 pub(crate) const RETRY: Backoff = Backoff::from_millis(TICK.as_millis() as u64, TICK.as_millis() as u64);
@@ -34,6 +35,8 @@ struct Wanted {
     candidates: BTreeMap<IpAddr, Vec<u16>>,
     /// The addresses that are in no host's subnet.
     off_link: BTreeSet<IpAddr>,
+    /// The host shuts down, so it gives up each address that has another candidate.
+    is_yielding: bool,
 }
 
 /// Takes part in the elections for which this host is a candidate.
@@ -41,6 +44,7 @@ pub(crate) struct Elector {
     node_id: u16,
     shown: watch::Receiver<Arc<Shown>>,
     network: watch::Receiver<Network>,
+    shutdown: watch::Receiver<Phase>,
     /// None while a round runs on another thread.
     host: Option<Candidate>,
     /// False at first, so that the first round removes what an earlier agent held.
@@ -53,8 +57,9 @@ impl Elector {
         shown: watch::Receiver<Arc<Shown>>,
         network: watch::Receiver<Network>,
         peers: Peers,
+        shutdown: watch::Receiver<Phase>,
     ) -> Elector {
-        Elector { node_id, shown, network, host: Some(Candidate::new(node_id, peers)), is_clean: false }
+        Elector { node_id, shown, network, shutdown, host: Some(Candidate::new(node_id, peers)), is_clean: false }
     }
 }
 
@@ -64,7 +69,8 @@ impl Step for Elector {
         let (wanted, is_ready) = (wanted(&current, self.node_id), current.is_applied);
         drop(current);
         let wanted = wanted.filter(|wanted| !(wanted.candidates.is_empty() && self.is_clean));
-        let Some(wanted) = wanted else { return Ok(Next::Wait) };
+        let Some(mut wanted) = wanted else { return Ok(Next::Wait) };
+        wanted.is_yielding = *self.shutdown.borrow() != Phase::Running;
         let mut host = self.host.take().expect("each round returns it");
         let (began, network, is_empty) = (Instant::now(), self.network.borrow().clone(), wanted.candidates.is_empty());
         let (result, host) = blocking(move || (host.round(&wanted, &network, is_ready), host)).await;
@@ -137,7 +143,7 @@ impl Candidate {
     }
 
     fn round(&mut self, wanted: &Wanted, network: &Network, is_ready: bool) -> io::Result<()> {
-        let Wanted { candidates: wanted, off_link } = wanted;
+        let Wanted { candidates: wanted, off_link, is_yielding } = wanted;
         let (now, mut netlink) = (self.began.elapsed(), Netlink::open()?);
         if now >= self.links_due && !wanted.is_empty() {
             (self.links, self.links_due) = (links(&network.interfaces.published)?, now + LINKS_INTERVAL);
@@ -161,7 +167,8 @@ impl Candidate {
         let is_ready = is_ready && nix::net::if_::if_nametoindex(HOST_DEVICE).is_ok();
         let is_usable = |ip| {
             let has_carrier = chosen.get(&ip).is_some_and(|link| link.has_carrier);
-            has_carrier && (present.contains(&ip) || (is_ready && !self.failures.contains_key(&ip)))
+            let is_given_up = *is_yielding && wanted.get(&ip).is_some_and(|candidates| candidates.len() > 1);
+            has_carrier && !is_given_up && (present.contains(&ip) || (is_ready && !self.failures.contains_key(&ip)))
         };
         let is_reachable = |id| self.peers.last_probe(id).is_some_and(|time| time.elapsed() < TUNNEL_TIMEOUT);
         let mut announced = Vec::new();

@@ -1,7 +1,7 @@
 //! The commands that run or set up Remuda on the local host.
 
 use crate::client::connection::ConnectionArgs;
-use crate::command::local::{agent, cni, doctor, hold, server};
+use crate::command::local::{agent, cni, doctor, hold, server, shutdown};
 use crate::command::setup::{init, join, leave, reconnect, recover, restore};
 use crate::common::failure::{Context, Outcome};
 use crate::common::forwarded::Forwarded;
@@ -47,6 +47,9 @@ pub enum HostCommand {
     /// Run the HTTP proxy of the ingress (internal)
     #[command(hide = true)]
     Proxy,
+    /// Stop this host's containers if the host is shutting down (internal)
+    #[command(hide = true)]
+    ShutdownHook(shutdown::Args),
 }
 
 impl HostCommand {
@@ -66,6 +69,7 @@ impl HostCommand {
             Self::Hold(args) => hold::run(args),
             Self::PromoteHost(args) => block_on(crate::command::setup::promote::run(args)),
             Self::Proxy => crate::command::local::proxy::run(),
+            Self::ShutdownHook(args) => block_on(shutdown::run(args)),
         }
     }
 

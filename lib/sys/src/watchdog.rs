@@ -67,6 +67,11 @@ impl Watchdog {
         self.send(&[NotifyState::Ready, NotifyState::Watchdog]);
     }
 
+    /// Asks for this much more time, from now, to finish starting or stopping.
+    pub fn extend_timeout(&self, by: Duration) {
+        self.send(&[NotifyState::ExtendTimeoutUsec(by.as_micros().try_into().unwrap_or(u32::MAX))]);
+    }
+
     fn send(&self, states: &[NotifyState]) {
         let Some((socket, address)) = &self.supervisor else { return };
         let lines: Vec<_> = states.iter().map(ToString::to_string).collect();

@@ -34,6 +34,7 @@ struct Inner {
     volumes_changed: Notify,
     /// See [`super::gate::suits_engine`]. False until the engine has described itself.
     allows_gate: AtomicBool,
+    is_host_shutting_down: AtomicBool,
     greetings: AtomicU64,
     root_dir: Mutex<Option<PathBuf>>,
 }
@@ -75,6 +76,7 @@ impl Engine {
             state,
             volumes_changed: Notify::new(),
             allows_gate: AtomicBool::new(false),
+            is_host_shutting_down: AtomicBool::new(false),
             greetings: AtomicU64::new(0),
             root_dir: Mutex::new(None),
         }))
@@ -143,6 +145,15 @@ impl Engine {
             }
             Err(_) => self.0.state.borrow().labels.clone(),
         }
+    }
+
+    /// From now on, a container that the agent stops counts as interrupted, so its restart policy applies after the boot.
+    pub fn note_host_shutdown(&self) {
+        self.0.is_host_shutting_down.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_host_shutting_down(&self) -> bool {
+        self.0.is_host_shutting_down.load(Ordering::Relaxed)
     }
 
     /// Whether containers can start behind a gate on this engine.

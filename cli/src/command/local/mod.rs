@@ -10,4 +10,5 @@ pub mod logging;
 pub mod membership;
 pub mod proxy;
 pub mod server;
+pub mod shutdown;
 pub mod supervisor;

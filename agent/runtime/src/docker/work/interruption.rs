@@ -36,7 +36,7 @@ pub(super) async fn exit_of(shared: &Shared, name: &str, container: &Container) 
         return Ok(known.exit);
     }
     if is_stopped_by_agent {
-        return Ok(Exit::Own);
+        return Ok(if shared.engine.is_host_shutting_down() { Exit::Interrupted } else { Exit::Own });
     }
     let now_ms = now_ms();
     if container.finished_ms < now_ms.saturating_sub(boot_ns() / 1_000_000) {
