@@ -6,7 +6,7 @@
 mod config;
 pub(crate) mod upgrade;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,6 +18,7 @@ use remuda_api::ingress::{SERVICE, STACK};
 use remuda_proxy::Options;
 use remuda_proxy::control::{self, Client, Stats};
 use remuda_routes::Touched;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::config::Assembly;
@@ -45,7 +46,12 @@ struct Proxy {
     failing_since: Option<Instant>,
     /// The parts of the configuration that the proxy rejected.
     rejected: Vec<String>,
+    /// It has no configuration, and the agent had none to give it. Routes are not stored, so that lasts until the server answers.
+    is_unconfigured: bool,
 }
+
+/// The endpoint ids of this host's proxies that must get no clients, because they have no configuration.
+pub(crate) type Unconfigured = watch::Sender<BTreeSet<u32>>;
 
 /// The body of `remuda proxy`. It blocks until the proxy has stopped, and must run before any other thread exists.
 pub fn run_proxy() -> io::Result<()> {
@@ -72,13 +78,19 @@ pub(crate) fn client(runtimes: &Arc<Runtimes>, container: &str) -> Client {
 }
 
 /// Follows the assignment. On a host without a proxy, it only waits for the next one.
-pub(crate) async fn run(mut assignments: Assignments, runtimes: Arc<Runtimes>, problems: Problems) {
+pub(crate) async fn run(
+    mut assignments: Assignments,
+    runtimes: Arc<Runtimes>,
+    problems: Problems,
+    unconfigured: Unconfigured,
+) {
     let (mut assembly, mut proxies) = (Assembly::default(), BTreeMap::new());
     loop {
         let held = assignments.borrow_and_update().clone();
         let Some(held) = held.filter(|held| containers(&held.told).next().is_some()) else {
             (assembly, proxies) = (Assembly::default(), BTreeMap::new());
             problems.clear(ABOUT);
+            unconfigured.send_if_modified(|ids| !std::mem::take(ids).is_empty());
             match assignments.changed().await {
                 Ok(()) => continue,
                 Err(_) => return,
@@ -90,7 +102,7 @@ pub(crate) async fn run(mut assignments: Assignments, runtimes: Arc<Runtimes>, p
             assembly.error.as_ref().map(|error| format!("cannot read the routes, so they are not updated: {error}"));
         proxies.retain(|name: &String, _| containers(&held.told).any(|container| container.name == *name));
         let (units, mut errors) = (runtimes.observe().await, Vec::from_iter(unreadable));
-        let mut pause = RECHECK;
+        let (mut pause, mut waiting) = (RECHECK, BTreeSet::new());
         for container in containers(&held.told) {
             let is_running = units
                 .get(&container.name)
@@ -100,6 +112,7 @@ pub(crate) async fn run(mut assignments: Assignments, runtimes: Arc<Runtimes>, p
                 pending: Touched::default(),
                 failing_since: None,
                 rejected: Vec::new(),
+                is_unconfigured: false,
             };
             let proxy = proxies.entry(container.name.clone()).or_insert_with(new);
             proxy.pending.extend(&touched);
@@ -107,11 +120,14 @@ pub(crate) async fn run(mut assignments: Assignments, runtimes: Arc<Runtimes>, p
                 errors.extend(proxy.update(container, &assembly).await);
             } else {
                 proxy.failing_since.get_or_insert_with(Instant::now);
+                proxy.is_unconfigured = !assembly.is_complete();
             }
+            waiting.extend(proxy.is_unconfigured.then_some(container.endpoint_id));
             if !container.stop && proxy.failing_since.is_some_and(|since| since.elapsed() < REPORT_AFTER) {
                 pause = RETRY;
             }
         }
+        unconfigured.send_if_modified(|ids| std::mem::replace(ids, waiting) != *ids);
         if errors.is_empty() {
             problems.clear(ABOUT)
         } else {
@@ -134,7 +150,9 @@ impl Proxy {
             }
             if assembly.is_complete() {
                 self.rejected = self.client.apply_touched(&assembly.config, &self.pending).await?.problems;
-                self.pending = Touched::default();
+                (self.pending, self.is_unconfigured) = (Touched::default(), false);
+            } else {
+                self.is_unconfigured = self.client.status().await?.listeners.is_empty();
             }
             Ok::<(), io::Error>(())
         };

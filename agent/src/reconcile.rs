@@ -73,6 +73,7 @@ pub struct Reconciler {
     /// Who ends us should this loop hang.
     watchdog: Watchdog,
     pub(crate) shutdown: watch::Sender<Phase>,
+    pub(crate) unconfigured_proxies: crate::ingress::Unconfigured,
 }
 
 /// The last good assignment as this host's objects.
@@ -149,6 +150,7 @@ impl Reconciler {
                 began,
                 watchdog,
                 shutdown: watch::Sender::new(Phase::Running),
+                unconfigured_proxies: watch::Sender::default(),
             },
             see,
         )
@@ -180,7 +182,7 @@ impl Reconciler {
         let (mut look, mut again_ms) = (Look::All, None);
         let mut audit = Audit { is_on: false, over: Instant::now() };
         let (mut permits, breaks) = (self.parts.permits.clone(), self.breaks.clone());
-        let mut shutdown = self.shutdown.subscribe();
+        let (mut shutdown, mut proxies) = (self.shutdown.subscribe(), self.unconfigured_proxies.subscribe());
         loop {
             if look != Look::None {
                 again_ms = self.settle(look).await;
@@ -195,6 +197,7 @@ impl Reconciler {
                 () = breaks.past(shown), if shown != self.current.progress.reached => self.show_generation(),
                 () = permits::news(&mut permits) => Look::Remembered,
                 Ok(()) = shutdown.changed() => Look::Remembered,
+                Ok(()) = proxies.changed() => Look::Remembered,
                 Ok(()) = next(deletions.as_ref()) => Look::All,
                 () = std::future::ready(()), if audit.is_on => self.audit(&mut audit).await,
                 () = tokio::time::sleep(wait.min(LOOK_EVERY)) => Look::All,

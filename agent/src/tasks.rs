@@ -92,7 +92,8 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     runner.task("connection resets").run(resets);
     runner.task("UDP flow moves").run(udp_flows);
     runner.task("DNS server").repeat(dns::Monitor(parts.names.clone()), Schedule::every(5 * SECOND));
-    runner.task("ingress").run(ingress::run(assignments, runtimes.clone(), problems.clone()));
+    let unconfigured = reconciler.unconfigured_proxies.clone();
+    runner.task("ingress").run(ingress::run(assignments, runtimes.clone(), problems.clone(), unconfigured));
     runner.task("resource usage").run(usage);
     runner.task("heap trimming").repeat(heap::Trimmer::new(shown.clone()), Schedule::on(shown.clone()));
     runner.task("health checks").run(checks::run(shown.clone(), checks));

@@ -90,7 +90,8 @@ impl Reconciler {
         let mut errors = self.failures.of_network();
         errors.retain(|name, _| !units.get(name).is_some_and(has_lost_namespace));
         self.disconnected = Disconnected::find(errors, whole, is_plugged);
-        let unlisted = self.disconnected.unlisted(whole, &units);
+        let mut unlisted = self.disconnected.unlisted(whole, &units);
+        unlisted.extend(self.unconfigured_proxies.borrow().iter());
         self.parts.freshness.looked(&unlisted, since);
         let desired = whole.without(&unlisted, &units);
         let mut observed = self.observe(look, whole, units, &unlisted).await?;
