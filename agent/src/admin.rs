@@ -149,7 +149,8 @@ async fn answer(line: &str, agent: &Agent) -> Value {
         Some("leave") => leave(agent).await,
         Some("shutdown") => {
             let floating = agent.peers.floating().view.subscribe();
-            json!({ "still_running": agent.shutdown.run(agent.shown.clone(), floating).await })
+            let still_running = agent.shutdown.run(&agent.options.data_dir, agent.shown.clone(), floating).await;
+            json!({ "still_running": still_running })
         }
         _ => json!({
             "error": "expected one of status, counters, desired, observed, plan, assignment, see, leave, shutdown"

@@ -4,6 +4,7 @@
 //! it takes a container out of service when its host reports it as draining.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::desired::{Desired, DesiredUnit};
 use crate::runtime::Engine;
+use crate::source::resume;
 
 /// The wait for the server's confirmation, and for other hosts to take over the floating addresses.
 const WITHDRAW_LIMIT: Duration = Duration::from_secs(5);
@@ -80,10 +82,18 @@ impl Shutdown {
     /// Returns the containers that did not stop in time. Every wait has a limit, and a second call is harmless.
     pub(crate) async fn run(
         &self,
+        data_dir: &Path,
         mut shown: watch::Receiver<Arc<Shown>>,
         mut floating: watch::Receiver<Vec<Announcement>>,
     ) -> BTreeSet<String> {
         tracing::info!("the host is shutting down; leaving the load balancers");
+        let assignment = shown.borrow().told.clone().filter(|_| *self.phase.borrow() == Phase::Running);
+        if let Some(Err(error)) = assignment.map(|assignment| resume::save(data_dir, &assignment)) {
+            tracing::warn!(
+                "cannot write to {}: {error}; after the boot, containers need a server to get traffic",
+                data_dir.display()
+            );
+        }
         self.engine.iter().for_each(Engine::note_host_shutdown);
         self.advance(Phase::Withdrawing);
         let withdrawn = async {

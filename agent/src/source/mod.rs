@@ -6,6 +6,7 @@ mod copies;
 mod decode;
 pub mod file;
 mod own;
+pub(crate) mod resume;
 mod step;
 pub mod stored;
 pub mod stream;

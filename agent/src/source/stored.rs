@@ -19,7 +19,7 @@ use remuda_sys::durable;
 /// Inside the data directory: the whole, and the deltas since.
 const FILE: &str = "assignment";
 const DELTAS_FILE: &str = "assignment.deltas";
-pub(crate) const FILES: [&str; 2] = [DELTAS_FILE, FILE];
+pub(crate) const FILES: [&str; 3] = [super::resume::FILE, DELTAS_FILE, FILE];
 /// Before each record: its length and digest.
 const HEAD_LEN: usize = 12;
 /// Starts the file in an encrypted environment. No protobuf message starts so, and an agent that cannot encrypt

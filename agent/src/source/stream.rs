@@ -53,6 +53,7 @@ pub(crate) fn prepare(
     let mut copies = Copies::default();
     let first = stored.and_then(|mut assignment| {
         copies = Copies::take(&mut assignment);
+        super::resume::apply(data_dir, &mut assignment);
         let held = Held::whole(assignment, &host.uplinks.names, false);
         held.inspect_err(|what| tracing::warn!("the stored assignment is not valid; waiting for the server: {what}"))
             .ok()
@@ -253,6 +254,7 @@ impl Stream {
                 let next = Held::whole(assignment, uplinks, true)
                     .map_err(|what| format!("generation {generation} is not valid: {what}"))?;
                 self.copies = copies;
+                super::resume::forget(&self.host.options.data_dir);
                 (next, None)
             }
             Some(UpdateKind::Delta(mut delta)) => {
