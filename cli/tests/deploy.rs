@@ -69,6 +69,7 @@ fn units_keep_containers_alive_and_their_loops_watched() {
             assert!(text.lines().any(|held| held == line), "{name} lacks {line}");
         }
         assert!(text.lines().any(|line| line.starts_with("WatchdogSec=")));
+        assert!(text.contains("\nOOMScoreAdjust=-500\nCPUWeight=1000\n"), "{name}");
         let start =
             text.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/remuda ")).expect("ExecStart");
         assert!(start.starts_with(role), "{start}");

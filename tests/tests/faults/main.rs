@@ -22,6 +22,7 @@ mod keep;
 mod key_rotation;
 mod loss;
 mod membership;
+mod reboot;
 mod released;
 mod restore;
 mod server;

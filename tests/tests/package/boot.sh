@@ -42,7 +42,7 @@ echo "$name" >"$root/etc/hostname"
 # Nothing here has a console, a disk of its own or a kernel to set up.
 for unit in getty@.service console-getty.service systemd-udevd.service systemd-networkd-wait-online.service \
     systemd-remount-fs.service sys-kernel-debug.mount sys-kernel-tracing.mount systemd-sysctl.service \
-    systemd-binfmt.service systemd-modules-load.service; do
+    systemd-binfmt.service proc-sys-fs-binfmt_misc.automount proc-sys-fs-binfmt_misc.mount systemd-modules-load.service; do
     ln -sf /dev/null "$root/etc/systemd/system/$unit"
 done
 

@@ -88,6 +88,14 @@ impl Machine {
         self.pipe(&format!("mkdir -p '{}'; cat >'{path}'", dir.display()), content).map(drop)
     }
 
+    /// Runs `systemctl poweroff`, and cuts the link when systemd has ended.
+    pub fn shut_down(&self) -> Result<()> {
+        // The shutdown can end the command before it returns.
+        self.run("systemctl poweroff", &[])?;
+        wait_for("systemd has ended", LIMIT, || Ok(self.init().is_err().then_some(())))?;
+        netns::ip(&["-n", &self.netns, "link", "set", "eth0", "down"])
+    }
+
     /// Cuts the link first, because the kernel of a namespace would otherwise keep answering for the dead host.
     pub fn power_off(&self) -> Result<()> {
         netns::ip(&["-n", &self.netns, "link", "set", "eth0", "down"])?;

@@ -3,6 +3,7 @@
 //! Run with `cargo xtask test package`. It packages the test build; `REMUDA_TEST_DEB` and `REMUDA_TEST_RPM` name other packages.
 
 mod first_run;
+mod host_life;
 mod image;
 mod lifecycle;
 mod links;

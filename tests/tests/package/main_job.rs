@@ -2,6 +2,9 @@
 
 use remuda_lab::wait_until;
 
+use crate::host_life::{
+    assert_docker_stays_stopped, assert_graceful_shutdown, assert_recorder_returns_after_a_shutdown, recorder,
+};
 use crate::lifecycle::{containers, running_binaries};
 use crate::machine::LIMIT;
 use crate::site::{DEB, Site};
@@ -48,6 +51,10 @@ fn two_hosts_serve_nginx_by_port_vip_and_name_and_the_rpm_upgrades_and_uninstall
     };
     assert_published();
 
+    assert_docker_stays_stopped(h2, h1);
+    h1.pipe("remuda up -f - -s stop --timeout 2m", recorder("h2").as_bytes()).unwrap();
+    assert_recorder_returns_after_a_shutdown(h2);
+
     let before = containers(h1);
     h1.sh(&format!("{RPM} --reinstall remuda.rpm")).unwrap();
     wait_until("the new binary runs", LIMIT, || running_binaries(h1) == "/usr/bin/remuda\n".repeat(2)).unwrap();
@@ -56,4 +63,6 @@ fn two_hosts_serve_nginx_by_port_vip_and_name_and_the_rpm_upgrades_and_uninstall
     wait_until("the server and the agent have stopped", LIMIT, || running_binaries(h1).is_empty()).unwrap();
     assert_eq!(containers(h1), before);
     assert_published();
+    // No server answers any more.
+    assert_graceful_shutdown(h2, "remuda-agent", h1);
 }

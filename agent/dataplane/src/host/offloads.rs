@@ -63,7 +63,10 @@ pub(super) fn apply(kernel: &mut HostState, cards: &[String]) -> Result<(), Kern
 }
 
 pub(super) fn defect(cards: &[String]) -> Option<String> {
-    cards.iter().find(|card| harmful(card).is_some()).map(|card| format!("{card} has an offload on that can lose packets of the tunnel"))
+    cards
+        .iter()
+        .find(|card| harmful(card).is_some())
+        .map(|card| format!("{card} has an offload on that can lose packets of the tunnel"))
 }
 
 /// Turns on what [`apply`] turned off. The card may be gone.
