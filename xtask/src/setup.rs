@@ -112,6 +112,17 @@ pub fn package_tests() -> Result<()> {
     [debian::HOST, debian::APPLICATIONS].iter().try_for_each(|tree| tree.cached().map(drop))
 }
 
+/// The programs that boot a Debian 13 guest. Returns its tree.
+pub fn debian_guest() -> Result<std::path::PathBuf> {
+    apt::install(&vm_packages())?;
+    apt::install(&[
+        Package::new("openssh-client", "ssh", "running commands in a Debian guest"),
+        Package::new("e2fsprogs", "mke2fs", "the disk of a Debian guest"),
+    ])?;
+    chaos()?;
+    debian::GUEST.cached_from("trixie")
+}
+
 /// The Debian trees that the images of WordPress, MariaDB, PostgreSQL and etcd are made from, and what their backups need.
 pub fn application_tests() -> Result<()> {
     apt::install(&[Package::new("xfsprogs", "mkfs.xfs", "volume tests: a file system with reflinks")])?;

@@ -37,6 +37,31 @@ pub const HOST: Tree = Tree {
     ],
 };
 
+/// A host with a kernel of its own, for QEMU.
+pub const GUEST: Tree = Tree {
+    variant: "minbase",
+    architecture: crate::image::ARCHITECTURE,
+    packages: &[
+        "linux-image-cloud-amd64",
+        "initramfs-tools",
+        "zstd",
+        "e2fsprogs",
+        "systemd-sysv",
+        "systemd-resolved",
+        "udev",
+        "dbus",
+        "apparmor",
+        "ufw",
+        "openssh-server",
+        "iproute2",
+        "nftables",
+        "procps",
+        "curl",
+        "docker.io",
+        "docker-cli",
+    ],
+};
+
 /// The contents of the nginx and Redis images that the manual's commands run.
 pub const APPLICATIONS: Tree = Tree {
     variant: "essential",

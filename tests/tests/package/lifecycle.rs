@@ -17,7 +17,7 @@ services:
 "#;
 
 /// What Remuda adds to the kernel, one item per line.
-const KERNEL_STATE: &str = "
+pub const KERNEL_STATE: &str = "
     { ip -o link; ip route show table all; ip rule; nft list ruleset; iptables-save; } | grep -iE 'remuda|10\\.4[23]\\.' || true
     ip -br link | grep -vE '^(lo|eth0|docker0)[ @]' || true
     tc filter show dev eth0 ingress; tc filter show dev eth0 egress

@@ -1,65 +1,83 @@
-//! A host that boots systemd from a Debian tree, in namespaces of its own. `boot.sh` prepares its file systems.
+//! A host that boots systemd and Docker, in namespaces or in QEMU.
 
+use crate::namespaces::Namespaces;
+use crate::qemu::Qemu;
 use anyhow::{Context, Result, ensure};
-use remuda_lab::{cgroup, debian, netns, process, wait_for};
-use std::fs::{self, File};
+use remuda_lab::wait_for;
+use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 /// Only ends a hang; no test depends on how long something takes.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
-/// Runs the rest of the command line in the cgroup `$0`.
-const IN_CGROUP: &str = r#"echo 0 >"$0/cgroup.procs" && exec "$@""#;
+/// The same under software emulation.
+const GUEST_LIMIT: Duration = Duration::from_secs(600);
 
 pub struct Machine {
     pub name: String,
     pub ip: String,
-    pub netns: String,
-    dir: PathBuf,
-    cgroup: PathBuf,
-    unshare: Child,
+    system: System,
+    /// Dropped after the system, whose files it has.
+    dir: Directory,
+}
+
+enum System {
+    Namespaces(Namespaces),
+    Guest(Qemu),
+}
+
+struct Directory(PathBuf);
+
+impl Directory {
+    fn create(name: &str) -> Result<Directory> {
+        let path = std::env::temp_dir().join(name);
+        fs::create_dir(&path)?;
+        Ok(Directory(path))
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
 }
 
 impl Machine {
     /// Starts the machine in the network namespace `netns`, without waiting for it.
     pub fn start(name: &str, ip: &str, netns: &str) -> Result<Machine> {
-        let v2 = cgroup::hierarchies().into_iter().find(|root| root.is_v2).context("cgroup v2 is not mounted")?;
-        let (cgroup, dir) = (v2.path.join(netns), std::env::temp_dir().join(netns));
-        fs::create_dir(&cgroup)?;
-        fs::create_dir(&dir)?;
-        let console = File::create(dir.join("console"))?;
-        let mut command = netns::command(netns, "sh")?;
-        command.args(["-c", IN_CGROUP]).arg(&cgroup);
-        command.args(["unshare", "--mount", "--uts", "--ipc", "--cgroup", "--pid", "--fork", "--kill-child"]);
-        command.arg(crate::repository("tests/tests/package/boot.sh")).arg(name).arg(&dir).arg(debian::HOST.cached()?);
-        command.env_remove("TMPDIR").stdin(Stdio::null()).stdout(console.try_clone()?).stderr(console);
-        Ok(Machine { name: name.into(), ip: ip.into(), netns: netns.into(), dir, cgroup, unshare: command.spawn()? })
+        let dir = Directory::create(netns)?;
+        let system = System::Namespaces(Namespaces::start(name, netns, &dir.0)?);
+        Ok(Machine { name: name.into(), ip: ip.into(), system, dir })
+    }
+
+    /// Starts a guest whose card is the tap device `name` in the network namespace `switch`, without waiting for it.
+    pub fn start_guest(name: &str, ip: &str, switch: &str) -> Result<Machine> {
+        let dir = Directory::create(&format!("{switch}-{name}"))?;
+        let system = System::Guest(Qemu::start(name, ip, switch, &dir.0)?);
+        Ok(Machine { name: name.into(), ip: ip.into(), system, dir })
+    }
+
+    fn limit(&self) -> Duration {
+        if matches!(self.system, System::Guest(_)) { GUEST_LIMIT } else { LIMIT }
     }
 
     pub fn wait_booted(&self) -> Result<()> {
-        let booted = wait_for("systemd and Docker run", LIMIT, || {
+        let booted = wait_for("systemd and Docker run", self.limit(), || {
             self.sh("systemctl is-system-running --wait | grep -E 'running|degraded'; docker version").map(Some)
         });
-        booted.map(drop).with_context(|| fs::read_to_string(self.dir.join("console")).unwrap_or_default())
-    }
-
-    /// The process id of systemd, as this test sees it.
-    fn init(&self) -> Result<u32> {
-        let pid = process::all().into_iter().find(|pid| process::parent(*pid) == Some(self.unshare.id()));
-        pid.with_context(|| format!("{} is off", self.name))
+        booted.map(drop).with_context(|| fs::read_to_string(self.dir.0.join("console")).unwrap_or_default())
     }
 
     /// Runs a script as root in `/root`, with `input` on its standard input. It stops at the first failing command.
     pub fn run(&self, script: &str, input: &[u8]) -> Result<Output> {
-        let mut command = Command::new("sh");
-        command.args(["-c", IN_CGROUP]).arg(self.cgroup.join("init.scope"));
-        command.args(["nsenter", "--all", "--root", "--wd", "--target", &self.init()?.to_string()]);
-        command.args(["env", "-i", "-C", "/root", "HOME=/root", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"]);
-        command.args(["bash", "-ec", script]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn()?;
+        let mut command = match &self.system {
+            System::Namespaces(namespaces) => namespaces.shell(script).with_context(|| self.name.clone())?,
+            System::Guest(qemu) => qemu.shell(script)?,
+        };
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         // A script that fails early closes its input, and its own error says more than the broken pipe.
         let _ = child.stdin.take().context("piped")?.write_all(input);
         Ok(child.wait_with_output()?)
@@ -80,7 +98,7 @@ impl Machine {
 
     /// Repeats a script until it succeeds.
     pub fn retry(&self, script: &str) -> Result<String> {
-        wait_for(script, LIMIT, || self.sh(script).map(Some))
+        wait_for(script, self.limit(), || self.sh(script).map(Some))
     }
 
     pub fn write(&self, path: &str, content: &[u8]) -> Result<()> {
@@ -92,15 +110,26 @@ impl Machine {
     pub fn shut_down(&self) -> Result<()> {
         // The shutdown can end the command before it returns.
         self.run("systemctl poweroff", &[])?;
-        wait_for("systemd has ended", LIMIT, || Ok(self.init().is_err().then_some(())))?;
-        netns::ip(&["-n", &self.netns, "link", "set", "eth0", "down"])
+        let is_off = || match &self.system {
+            System::Namespaces(namespaces) => namespaces.init().is_none(),
+            System::Guest(qemu) => qemu.is_off(),
+        };
+        wait_for("systemd has ended", self.limit(), || Ok(is_off().then_some(())))?;
+        self.power_off()
     }
 
-    /// Cuts the link first, because the kernel of a namespace would otherwise keep answering for the dead host.
     pub fn power_off(&self) -> Result<()> {
-        netns::ip(&["-n", &self.netns, "link", "set", "eth0", "down"])?;
-        process::kill_all(&[self.init()?]);
-        Ok(())
+        match &self.system {
+            System::Namespaces(namespaces) => namespaces.power_off(),
+            System::Guest(qemu) => qemu.power_off(),
+        }
+    }
+
+    /// Boots a guest again, and waits for it.
+    pub fn power_on(&self) -> Result<()> {
+        let System::Guest(qemu) = &self.system else { anyhow::bail!("only a guest has a disk") };
+        qemu.power_on()?;
+        self.wait_booted()
     }
 }
 
@@ -110,10 +139,5 @@ impl Drop for Machine {
             let journal = self.sh("journalctl -q -n 40 -u 'remuda-*' -u docker -u containerd");
             eprintln!("--- journal of {}\n{}", self.name, journal.unwrap_or_else(|error| error.to_string()));
         }
-        process::kill_all(&Vec::from_iter(self.init()));
-        let _ = self.unshare.wait();
-        let _ = netns::delete(&self.netns);
-        cgroup::remove_empty(&self.cgroup);
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }

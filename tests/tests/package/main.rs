@@ -3,6 +3,7 @@
 //! Run with `cargo xtask test package`. It packages the test build; `REMUDA_TEST_DEB` and `REMUDA_TEST_RPM` name other packages.
 
 mod first_run;
+mod guest;
 mod host_life;
 mod image;
 mod lifecycle;
@@ -12,8 +13,10 @@ mod main_job;
 mod manual;
 mod membership;
 mod migration;
+mod namespaces;
 mod production;
 mod provisioning;
+mod qemu;
 mod restore;
 mod site;
 mod swarm_import;

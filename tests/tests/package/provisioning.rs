@@ -6,7 +6,7 @@ use std::fs;
 
 const STACK: &str = "services: {web: {command: [sleep, infinity], deploy: {mode: global}}}";
 
-fn provision(host: &Machine, role: &str) {
+pub fn provision(host: &Machine, role: &str) {
     let script = fs::read(crate::repository("vagrant/provision.sh")).unwrap();
     host.write("provision.sh", &script).unwrap();
     let package = format!("mkdir -p /opt/remuda; cp {DEB} /opt/remuda/remuda_0_$(dpkg --print-architecture).deb");

@@ -21,15 +21,26 @@ pub struct Site {
 
 impl Site {
     pub fn boot(host_count: usize) -> Result<Site> {
+        Site::boot_with_guests(host_count, 0)
+    }
+
+    /// The first `guest_count` hosts run Debian 13 in QEMU.
+    pub fn boot_with_guests(host_count: usize, guest_count: usize) -> Result<Site> {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         let deb = std::env::var_os("REMUDA_TEST_DEB").context("run this with `cargo xtask test package`")?;
         let client = format!("package-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let mut site = Site { hosts: Vec::new(), client: client.clone() };
         netns::add(&client)?;
-        ip(&client, "link add br0 up type bridge")?;
+        ip(&client, "link add br0 address 02:00:00:00:00:fe up type bridge")?;
         ip(&client, &format!("address add {CLIENT_IP}/24 dev br0"))?;
         for number in 1..=host_count {
             let (name, address) = (format!("h{number}"), format!("192.0.2.{number}"));
+            if number <= guest_count {
+                ip(&client, &format!("tuntap add {name} mode tap vnet_hdr"))?;
+                ip(&client, &format!("link set {name} master br0 up"))?;
+                site.hosts.push(Machine::start_guest(&name, &address, &client)?);
+                continue;
+            }
             let namespace = format!("{client}-{name}");
             netns::add(&namespace)?;
             ip(&client, &format!("link add {name} master br0 up type veth peer name eth0 netns {namespace}"))?;
@@ -99,6 +110,8 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
+        // A guest is reached through the switch.
+        self.hosts.clear();
         let _ = netns::delete(&self.client);
     }
 }

@@ -19,7 +19,7 @@ pub fn step(step: Step, commit: &str, key: &str, advisory_db: Option<&Path>) -> 
         Step::Dependencies | Step::Advisories => return dependencies::check(step, advisory_db),
         Step::Compat => cargo::run(command.args(fixture_tests()?), "the tests of tests/compat failed")?,
         Step::Dist | Step::DistArm64 => run(command).and_then(|()| has_packages(step, commit))?,
-        Step::Package => run(command.envs([(DEB_ENV, deb), (RPM_ENV, rpm), (IMAGE_ENV, image)]))?,
+        Step::Package | Step::Guest => run(command.envs([(DEB_ENV, deb), (RPM_ENV, rpm), (IMAGE_ENV, image)]))?,
         Step::Install => install(command, commit)?,
         Step::Client => client(command, commit)?,
         Step::UpgradeB91906c | Step::UpgradeE108c77f | Step::UpgradeAb5e4d23 => run(command.env(BINARY_ENV, binary))?,

@@ -14,7 +14,7 @@ const UPGRADES: &[Step] = &[UpgradeB91906c, UpgradeE108c77f, UpgradeAb5e4d23];
 const KERNELS: &[Step] = &[Kernel6_1, Kernel6_12, Kernel6_18];
 const PACKAGES: &[Step] = &[Dist, DistArm64, Package];
 const UNIT: &[Step] = &[Unit, Compat];
-const OTHER_TESTS: &[Step] = &[Package, Verifier, Chaos, Network, Faults, Scenarios, RoutingMesh, Kubernetes];
+const OTHER_TESTS: &[Step] = &[Package, Guest, Verifier, Chaos, Network, Faults, Scenarios, RoutingMesh, Kubernetes];
 
 /// The steps that use a file.
 type Users = &'static [&'static [Step]];
@@ -25,9 +25,10 @@ type Users = &'static [&'static [Step]];
 /// [`references`] finds. [`Lint`] also depends on every file that is not a page.
 const USERS: &[(&[&str], Users)] = &[
     (&["docs/reference/", "docs/benchmarks/"], &[PACKAGES, &[Unit, Lint]]),
-    (&["docs/", "README.md", "ARCHITECTURE.md", "CHANGELOG.md", "SECURITY.md"], &[PACKAGES]),
-    (&["CONTRIBUTING.md", "deploy/README.md", "vagrant/"], &[&[Package]]),
-    (&["deploy/debian/", "deploy/rpm/"], &[PACKAGES, &[Unit]]),
+    (&["README.md"], &[PACKAGES, &[Guest]]),
+    (&["docs/", "ARCHITECTURE.md", "CHANGELOG.md", "SECURITY.md"], &[PACKAGES]),
+    (&["CONTRIBUTING.md", "deploy/README.md"], &[&[Package]]),
+    (&["deploy/debian/", "deploy/rpm/"], &[PACKAGES, &[Unit, Guest]]),
     (&["deny.toml"], &[&[Dependencies, Advisories]]),
     (&["tests/tests/faults/main.rs"], &[UPGRADES, &[Faults, Chaos]]),
     (&["tests/tests/faults/chaos/"], &[&[Faults, Chaos]]),
@@ -39,7 +40,7 @@ const USERS: &[(&[&str], Users)] = &[
     (&["tests/tests/packets/main.rs", "tests/tests/packets/load"], &[KERNELS, &[Network, Verifier]]),
     (&["tests/tests/packets/*.rs", "tests/tests/net/"], &[KERNELS, &[Network]]),
     (&["tests/tests/engine/"], &[&[Network]]),
-    (&["tests/tests/package/"], &[&[Package]]),
+    (&["tests/tests/package/", "vagrant/"], &[&[Package, Guest]]),
     (&["tests/tests/scenarios/main.rs", "tests/tests/scenarios/docker"], &[&[Scenarios, RoutingMesh]]),
     (&["tests/tests/scenarios/", "ui/e2e/"], &[&[Scenarios]]),
     (&["tests/compat/"], &[UNIT, UPGRADES]),

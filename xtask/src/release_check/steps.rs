@@ -21,6 +21,8 @@ pub enum Step {
     Dist,
     /// The README, the tutorial and all other package tests, from those packages
     Package,
+    /// The package on a Debian 13 guest, through a reboot, a power cut, exhausted memory and a purge
+    Guest,
     /// cargo install --git from this repository, with the dev profile
     Install,
     /// Build the client without the server and the agent
@@ -92,6 +94,7 @@ impl Step {
             Step::Package | Step::UpgradeB91906c | Step::UpgradeE108c77f | Step::UpgradeAb5e4d23 | Step::Chaos => {
                 Some(Step::Dist)
             }
+            Step::Guest => Some(Step::Dist),
             Step::Arm64 => Some(Step::DistArm64),
             _ => None,
         }
@@ -108,7 +111,8 @@ impl Step {
             Step::Compat => "xtask test unit -- compat::".into(),
             Step::Verifier => "xtask test vm -- load::no_program_costs_the_verifier".into(),
             Step::Dist => "xtask dist".into(),
-            Step::Package => "xtask test --full package".into(),
+            Step::Package => "xtask test --full --skip guest:: package".into(),
+            Step::Guest => "xtask test --full package -- guest::".into(),
             // The step `dist` proves the release profile, so this one does not optimise the same code again.
             Step::Install => "install remuda-cli --locked --force --debug".into(),
             Step::Client => "build --locked --package remuda-cli --no-default-features".into(),

@@ -34,6 +34,8 @@ pub const IMAGE_ENV: &str = "REMUDA_TEST_IMAGE";
 pub const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
 /// The web UI test with 1,000 hosts. It runs the release build by default, because the test build overloads two cores.
 const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
+/// The package test that boots Debian 13 in QEMU.
+const GUEST_TEST: &str = "guest::debian_13_";
 /// The packet test that loads every eBPF program.
 const VERIFIER_TEST: &str = "load::no_program_costs_the_verifier";
 /// The scenarios that need IPVS.
@@ -41,7 +43,7 @@ const IPVS_TESTS: &str = "docker::swarm_import::mesh::";
 /// The engine tests that run restic.
 const RESTIC_TESTS: [&str; 3] = ["copies::backups::", "copies::disks::", "copies::rest::"];
 /// Tests that allow no lost packet or missed heartbeat, which a process that waits for the CPU would cause.
-const QUIET: [(Group, &str); 11] = [
+const QUIET: [(Group, &str); 12] = [
     (Group::Faults, "agent::e12_"),
     (Group::Faults, "chaos::a_fleet_"),
     (Group::Faults, "disruption::"),
@@ -51,13 +53,14 @@ const QUIET: [(Group, &str); 11] = [
     (Group::Faults, "server::e10_"),
     (Group::Faults, "updates::"),
     (Group::Faults, "upgrade::"),
+    (Group::Package, GUEST_TEST),
     (Group::Scenarios, "scale::"),
     (Group::Scenarios, LARGE_FLEET_TEST),
 ];
 /// Long unit test programs that only compute. They may run beside the quiet tests.
 const COMPUTING: [&str; 4] = ["remuda_decide", "compose", "chance", "kubernetes_source"];
 /// With `--full`, these jobs take up to an hour of CPU time, and share the cores with other jobs.
-const VERY_LONG: [&str; 2] = [" simulation", "::every_backup_of_postgresql_"];
+const VERY_LONG: [&str; 3] = [GUEST_TEST, " simulation", "::every_backup_of_postgresql_"];
 const VERY_LONG_LIMIT: Duration = Duration::from_hours(2);
 /// The tests below a module of this name run in one process, where they use the same fleet.
 const SHARED_FLEET: &str = "shared_fleet::";
@@ -127,10 +130,13 @@ fn by_process(group: Group, tests: Vec<String>) -> BTreeMap<String, Vec<String>>
     jobs
 }
 
-/// Builds the binary that a test of `--full` needs besides the test build, and returns the variable that names it.
+/// Builds the binary or tree that a test of `--full` needs besides the test build, and returns the variable that names it.
 fn extra_binary(test: &str) -> Result<Option<(&'static str, PathBuf)>> {
     if test == LARGE_FLEET_TEST && std::env::var_os(BINARY_ENV).is_none() {
         return Ok(Some((BINARY_ENV, dist::Arch::NATIVE.release_binary()?)));
+    }
+    if test.starts_with(GUEST_TEST) {
+        return Ok(Some(("REMUDA_TEST_GUEST", crate::setup::debian_guest()?)));
     }
     released::for_test(test)
 }
