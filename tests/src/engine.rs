@@ -10,13 +10,16 @@ use anyhow::{Context, Result, bail};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use remuda_lab::engine::docker26;
+use remuda_lab::engine::release::{self, Release};
 use remuda_lab::{cgroup, process};
 
 use crate::image;
 
 /// Everything of a test's engines has a name that begins with this, then the test's process id.
 const PREFIX: &str = "rmd";
+
+/// The `daemon.json` of an engine with the containerd image store.
+pub const CONTAINERD_STORE: &str = r#"{"features": {"containerd-snapshotter": true}}"#;
 
 /// How an engine is run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,7 +28,9 @@ pub struct Options {
     pub live_restore: bool,
     /// Its images, containers and volumes lie on a disk of this size, bytes; 0 = where everything else does.
     pub disk_bytes: u64,
-    /// It is Engine 26 with the containerd image store, whatever engine is installed.
+    /// The release to run in place of the installed engine.
+    pub release: Option<&'static Release>,
+    /// It uses the containerd image store, which needs a newer release than Debian 12 has.
     pub has_containerd_store: bool,
 }
 
@@ -47,14 +52,17 @@ impl Engine {
         if !options.live_restore {
             daemon = daemon.without_live_restore();
         }
-        if options.has_containerd_store {
-            daemon = daemon.with_env("PATH", docker26::path()?).with_env("TEST_INTEGRATION_USE_SNAPSHOTTER", "1");
+        if let Some(release) = options.release {
+            daemon = daemon.with_env("PATH", release.path()?);
         }
         let mut engine = Engine { dir, daemon };
         fs::create_dir_all(engine.data())?;
         if options.disk_bytes != 0 {
             let size = format!("size={}", options.disk_bytes);
             mount(Some("tmpfs"), &engine.data(), Some("tmpfs"), MsFlags::empty(), Some(size.as_str()))?;
+        }
+        if options.has_containerd_store {
+            fs::write(engine.dir.join("daemon.json"), CONTAINERD_STORE)?;
         }
         engine.run()?;
         engine.import(image::BUSYBOX, &[])?;
@@ -63,6 +71,12 @@ impl Engine {
 
     pub fn socket(&self) -> PathBuf {
         self.daemon.socket().to_owned()
+    }
+
+    /// The major version that the running daemon reports.
+    pub fn major_version(&self) -> Result<u32> {
+        let version = self.daemon.ask("/version")?;
+        version["Version"].as_str().and_then(release::major).with_context(|| format!("no version in {version}"))
     }
 
     /// Where its volumes and containers lie.

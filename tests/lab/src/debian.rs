@@ -1,4 +1,4 @@
-//! Debian 12 root file systems, made with mmdebstrap from the machine's package sources.
+//! Debian 12 root file systems, made with mmdebstrap, and single packages of newer Debian releases.
 
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Trees are kept here, outside the checkout, because each takes up to a minute to make.
-const CACHE: &str = "/var/cache/remuda";
+pub(crate) const CACHE: &str = "/var/cache/remuda";
 
 /// What a root file system contains.
 pub struct Tree<'a> {
@@ -78,6 +78,7 @@ pub const ETCD: Tree = essential(&["etcd-server", "etcd-client"]);
 
 /// The code name of Debian 12.
 const SUITE: &str = "bookworm";
+const ARCHIVE: &str = "http://deb.debian.org/debian";
 
 const fn essential<'a>(packages: &'a [&'a str]) -> Tree<'a> {
     Tree { variant: "essential", architecture: crate::image::ARCHITECTURE, packages }
@@ -115,10 +116,42 @@ impl Tree<'_> {
         command.args(["--mount", "mmdebstrap"]);
         command.args(["--variant", self.variant, "--architectures", self.architecture, "--include", &packages]);
         command.args(["--skip=check/qemu", "--dpkgopt=force-unsafe-io", suite]).arg(dir);
-        let output = command.output().context("cannot start mmdebstrap")?;
-        ensure!(output.status.success(), "mmdebstrap failed:\n{}", String::from_utf8_lossy(&output.stderr));
-        Ok(())
+        run(&mut command).map(drop)
     }
+}
+
+/// Unpacks `packages` of the Debian release `suite` into `dir`, without their dependencies.
+///
+/// apt uses the machine's settings and keys, but package lists of its own.
+pub(crate) fn unpack(suite: &str, packages: &[&str], dir: &Path) -> Result<()> {
+    let state = dir.join("apt");
+    let (sources, lists) = (state.join("sources.list"), state.join("lists"));
+    fs::create_dir_all(lists.join("partial")).with_context(|| format!("creating {}", lists.display()))?;
+    fs::write(&sources, format!("deb [lang=none] {ARCHIVE} {suite} main\n"))?;
+    let places = [
+        ("Etc::SourceList", &*sources),
+        ("Etc::SourceParts", Path::new("-")),
+        ("State::Lists", &lists),
+        ("State::status", Path::new("/dev/null")),
+        ("Cache", &state),
+    ];
+    let options = places.map(|(name, path)| format!("-oDir::{name}={}", path.display()));
+    run(Command::new("apt-get").args(&options).args(["update", "--error-on=any"]))?;
+    run(Command::new("apt-get").args(&options).arg("download").args(packages).current_dir(&state))?;
+    for file in fs::read_dir(&state)?.flatten().map(|entry| entry.path()) {
+        if file.extension().is_some_and(|extension| extension == "deb") {
+            run(Command::new("dpkg-deb").arg("--extract").arg(file).arg(dir))?;
+        }
+    }
+    fs::remove_dir_all(&state).with_context(|| format!("removing {}", state.display()))
+}
+
+/// Returns the standard output of a command that must succeed.
+pub(crate) fn run(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output = command.output().with_context(|| format!("cannot start {program}"))?;
+    ensure!(output.status.success(), "{program} failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The files of a tree as a tar archive, for an image layer, without those that match a pattern of `excluded`.

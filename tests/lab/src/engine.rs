@@ -4,7 +4,7 @@
 //! so `/var/run/docker.sock` is this host's engine there, and nothing of it lies about on this machine. That takes a mount
 //! namespace, which a process that only sleeps (the *keeper*) holds while the engine is away.
 
-pub mod docker26;
+pub mod release;
 mod talk;
 
 use crate::clean::MARK;

@@ -5,10 +5,10 @@ use super::group::Group;
 use super::job::{Job, Lane, TIME_LIMIT, execute_within};
 use super::sandbox::Sandbox;
 use super::{checks, released};
-use crate::{cargo, dist, setup, vm};
+use crate::{cargo, dist, vm};
 use anyhow::{Context, Result, ensure};
 use remuda_lab::conda;
-use remuda_lab::engine::docker26;
+use remuda_lab::engine::release::{ENGINE_26, ENGINE_28};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
@@ -90,7 +90,7 @@ pub fn jobs(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>>
         }
     }
     if selection.is_full {
-        jobs.extend(on_engine_26(selection, programs)?);
+        jobs.extend(on_newer_engines(selection, programs)?);
         jobs.extend(with_newest_restic(selection, programs)?);
         jobs.extend(with_ipvs(selection, programs)?);
     }
@@ -141,17 +141,17 @@ fn extra_binary(test: &str) -> Result<Option<(&'static str, PathBuf)>> {
     released::for_test(test)
 }
 
-/// The selected Docker tests once more, with Engine 26 in place of the installed one.
-fn on_engine_26(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
+/// The selected Docker tests once more, with newer engines in place of the installed one.
+fn on_newer_engines(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     let mut jobs = Vec::new();
-    for group in [Group::Engine, Group::Scenarios].into_iter().filter(|group| selection.groups.contains(group)) {
-        setup::debian_trees()?;
-        let env = [environment(selection, group)?, vec![("PATH", docker26::path()?.into())]].concat();
+    let runs = [(&ENGINE_26, Group::Engine), (&ENGINE_26, Group::Scenarios), (&ENGINE_28, Group::Engine)];
+    for (release, group) in runs.into_iter().filter(|(_, group)| selection.groups.contains(group)) {
+        let env = [environment(selection, group)?, vec![("PATH", release.path()?.into())]].concat();
         let program = suite(programs, group)?;
         let mut names = list(program, selection)?;
         names.retain(|name| group == Group::Engine || name.starts_with("docker::"));
         for (name, tests) in by_process(group, names) {
-            jobs.push(sandboxed(selection, group, &format!("Engine 26 {name}"), program, tests, env.clone()));
+            jobs.push(sandboxed(selection, group, &format!("{} {name}", release.name()), program, tests, env.clone()));
         }
     }
     Ok(jobs)

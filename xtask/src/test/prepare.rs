@@ -6,6 +6,7 @@ use super::plan::Selection;
 use super::sandbox;
 use crate::{dist, setup, toolchain, vm};
 use anyhow::Result;
+use remuda_lab::engine::release::ENGINE_28;
 
 /// Installs the compilers and linters.
 pub fn install_build_tools(selection: &Selection) -> Result<()> {
@@ -38,6 +39,12 @@ fn install(selection: &Selection) -> Result<()> {
     if has(Group::Net) {
         setup::debian_trees()?;
         remuda_lab::newer_nft::command()?;
+    }
+    // The tests have no network. If Debian has no such engine today, only the tests that need it fail.
+    if (has(Group::Engine) || has(Group::Scenarios))
+        && let Err(error) = ENGINE_28.path()
+    {
+        println!("{error:#}");
     }
     if has(Group::Faults) {
         setup::chaos()?;

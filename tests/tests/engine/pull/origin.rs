@@ -4,6 +4,7 @@ use std::net::TcpListener;
 
 use remuda_agent::runtime::docker::ImageRequest;
 use remuda_api::image::{LoginCheck, Resolution, ResolveOrder, pinned};
+use remuda_lab::engine::release::ENGINE_26;
 use remuda_tests::engine::{Engine, Options};
 
 use super::*;
@@ -20,7 +21,8 @@ async fn local_images_and_credentials_are_recognised_on_the_classic_store() -> R
 async fn local_images_and_credentials_are_recognised_on_the_containerd_store() -> Result<()> {
     // The lock keeps the other test off the registry's port.
     let _shared = shared().await?;
-    let engine = Engine::start(Options { has_containerd_store: true, ..Options::default() })?;
+    let engine =
+        Engine::start(Options { release: Some(&ENGINE_26), has_containerd_store: true, ..Options::default() })?;
     assert!(engine.docker(&["info", "--format", "{{.DriverStatus}}"])?.contains("io.containerd.snapshotter"));
     a_local_image_takes_precedence(&engine).await?;
     wrong_credentials_are_rejected(&engine).await
