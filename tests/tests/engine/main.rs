@@ -3,6 +3,7 @@
 mod adopt;
 mod copies;
 mod daemon_settings;
+mod docker_run;
 mod exec;
 mod exits;
 mod gate;

@@ -37,7 +37,7 @@ impl Job {
         self.require_bind_sources().await?;
         match self.record().and_then(|record| record.unit).filter(|unit| unit.has_gate) {
             Some(unit) if unit.lives() => return Ok(()),
-            Some(_) => self.place_gate().await?,
+            Some(unit) => self.place_gate(unit.id).await?,
             None => {}
         }
         if let Some(unit) = self.record().and_then(|record| record.unit).filter(|unit| unit.started_ms == 0) {

@@ -212,6 +212,11 @@ impl Engine {
         *self.api() >= (1, 48)
     }
 
+    /// From Engine 28 on, a container with `NetworkDisabled` gets no `/etc/hostname`.
+    pub(super) fn omits_hostname_file(&self) -> bool {
+        *self.api() >= (1, 48)
+    }
+
     /// For what is streamed: the caller watches its time.
     pub(super) fn client(&self, limit: Duration) -> Result<Docker, EngineError> {
         let (major_version, minor_version) = *self.api();

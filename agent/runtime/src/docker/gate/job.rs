@@ -29,7 +29,13 @@ impl Job {
     /// Puts the gate before the container's entrypoint. The image is pulled if the engine lacks it.
     pub(in crate::docker) async fn add_gate(&self, body: &mut ContainerCreateBody) -> Result<(), Trouble> {
         let config = self.image_config().await?;
-        wrap(body, &self.spec, config, &folder(&self.shared.owner).join(&self.spec.name)).map_err(Trouble::new)
+        let folder = folder(&self.shared.owner).join(&self.spec.name);
+        // Only where it is needed, because an older agent cannot write the file again after a reboot.
+        if self.shared.engine.omits_hostname_file() {
+            let binds = body.host_config.get_or_insert_default().binds.get_or_insert_default();
+            binds.extend(files::hostname_bind(&self.spec, &folder));
+        }
+        wrap(body, &self.spec, config, &folder).map_err(Trouble::new)
     }
 
     /// A sidekick that was added to a running primary finds no holder, and joins the primary's own container.
@@ -43,9 +49,10 @@ impl Job {
     }
 
     /// Writes the gate and the network's files. Like Docker, it resets those at every start.
-    pub(in crate::docker) async fn place_gate(&self) -> Result<(), Trouble> {
+    pub(in crate::docker) async fn place_gate(&self, container_id: String) -> Result<(), Trouble> {
         let spec = self.spec.clone();
-        let placed = self.shared.in_folder(&self.spec.name, move |folder| files::write(&spec, folder)).await;
+        let placed =
+            self.shared.in_folder(&self.spec.name, move |folder| files::write(&spec, &container_id, folder)).await;
         placed.map_err(|error| Trouble::new(format!("write the container's network files to memory: {error}")))
     }
 

@@ -3,7 +3,8 @@
 //! The container's entrypoint is the gate (`hold/gate.rs`), a small static program. Docker starts it in an empty network
 //! namespace, the agent connects that namespace, and the gate then executes the application in its own process. While the
 //! gate waits, the unit counts as created and not as running. Docker's own network set-up, which costs more than the rest
-//! of a start, is turned off, so the agent also supplies `/etc/hosts` and `/etc/resolv.conf`.
+//! of a start, is turned off, so the agent also supplies `/etc/hosts` and `/etc/resolv.conf`, and from Engine 28 on
+//! `/etc/hostname`.
 
 mod files;
 mod job;
@@ -60,7 +61,7 @@ fn wrap(body: &mut ContainerCreateBody, spec: &UnitSpec, image: ImageConfig, fol
     entrypoint.insert(0, PATH.to_owned());
     (body.entrypoint, body.cmd, body.network_disabled) = (Some(entrypoint), Some(command), Some(true));
     let engine = &spec.engine;
-    body.hostname = Some(spec.hostname.clone()).filter(|name| !name.is_empty() && engine.uts_mode != "host");
+    body.hostname = files::hostname(spec).map(str::to_owned);
     body.domainname = Some(engine.domainname.clone()).filter(|name| !name.is_empty());
     let host = body.host_config.get_or_insert_default();
     host.network_mode = Some("none".into());

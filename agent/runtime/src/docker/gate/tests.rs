@@ -75,7 +75,7 @@ fn a_container_that_the_gate_could_change_keeps_its_holder() {
 /// Runs the real gate until it ends.
 fn through_gate(command: &[&str]) -> Output {
     let folder = tempfile::tempdir().unwrap();
-    files::write(&spec(), folder.path()).unwrap();
+    files::write(&spec(), "", folder.path()).unwrap();
     let path = folder.path().join("remuda-gate");
     std::fs::rename(folder.path().join("gate"), &path).unwrap();
     let mut gate = Command::new(path);
@@ -114,7 +114,7 @@ fn the_gate_finds_the_program_restores_the_signal_mask_and_explains_a_failure() 
 fn a_gate_that_does_not_have_its_name_yet_is_waiting() {
     let folder = tempfile::tempdir().unwrap();
     let [written, program, link] = ["gate", "remuda-gate", "crun"].map(|name| folder.path().join(name));
-    files::write(&spec(), folder.path()).unwrap();
+    files::write(&spec(), "", folder.path()).unwrap();
     std::fs::rename(written, &program).unwrap();
     // The kernel names the process after the link.
     std::os::unix::fs::symlink(program, &link).unwrap();
