@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, bail};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use remuda_lab::engine::release::{self, Release};
@@ -32,6 +33,8 @@ pub struct Options {
     pub release: Option<&'static Release>,
     /// It uses the containerd image store, which needs a newer release than Debian 12 has.
     pub has_containerd_store: bool,
+    /// It runs with `userns-remap`, in a mount namespace of its own, and cannot be restarted.
+    pub is_remapped: bool,
 }
 
 /// A dockerd.
@@ -64,7 +67,11 @@ impl Engine {
         if options.has_containerd_store {
             fs::write(engine.dir.join("daemon.json"), CONTAINERD_STORE)?;
         }
-        engine.run()?;
+        if options.is_remapped {
+            engine.run_remapped()?
+        } else {
+            engine.run()?
+        }
         engine.import(image::BUSYBOX, &[])?;
         Ok(engine)
     }
@@ -87,6 +94,22 @@ impl Engine {
     /// Starts dockerd (again); returns when it answers.
     pub fn run(&mut self) -> Result<()> {
         self.daemon.start()
+    }
+
+    /// The namespace gives dockerd subordinate IDs without a change to the machine's files.
+    fn run_remapped(&self) -> Result<()> {
+        fs::write(self.dir.join("daemon.json"), r#"{"userns-remap": "daemon"}"#)?;
+        let start = || {
+            let none = None::<&str>;
+            unshare(CloneFlags::CLONE_NEWNS)?;
+            mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)?;
+            for (name, first_id) in [("subuid", 200_000), ("subgid", 300_000)] {
+                fs::write(self.dir.join(name), format!("daemon:{first_id}:65536\n"))?;
+                mount(Some(&self.dir.join(name)), &Path::new("/etc").join(name), none, MsFlags::MS_BIND, none)?;
+            }
+            self.daemon.start()
+        };
+        std::thread::scope(|scope| scope.spawn(start).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 
     pub fn pid(&self) -> u32 {

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use remuda_agent::action::UnitSpec;
 use remuda_api::assignment::{Blob, File};
+use remuda_tests::engine::{Engine, Options};
 
 use crate::host::{Host, create, exit_of, failure_of, line, pid_of, remove, run, said, script, shared, start, stop};
 
@@ -75,5 +76,23 @@ async fn a_container_waits_for_a_secret_that_nobody_told_and_says_so() -> Result
     let gone = remuda_lab::wait_until("its memory is free", crate::host::LIMIT, || mounted(&host).is_empty());
     gone.context("the files outlive their container")?;
     drop(next);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn secrets_and_configs_have_their_owners_under_userns_remap() -> Result<()> {
+    let engine = Engine::start(Options { is_remapped: true, ..Options::default() })?;
+    let host = Host::of(&engine)?;
+    let runtimes = host.runtimes().await?;
+    runtimes.learn(&told());
+    let secret = File { mode: 0o400, uid: 1234, gid: 7, ..file("secret/shop_db@1", "/db") };
+    let files = vec![secret, file("config/shop_app@1", "/app")];
+    let look = "cat /db; stat -c '%u %g' /db /app; awk '{print $2}' /proc/self/uid_map";
+    for (userns_mode, root_uid) in [("", "200000"), ("host", "0")] {
+        let mut spec = UnitSpec { files: files.clone(), user: "app".into(), ..script("db-1", look) };
+        spec.engine.userns_mode = userns_mode.into();
+        assert_eq!(said(&runtimes, spec).await?, [WORD, "1234 7", "0 0", root_uid]);
+        remove(&runtimes, "db-1").await?;
+    }
     Ok(())
 }

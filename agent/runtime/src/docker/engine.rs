@@ -8,9 +8,12 @@ use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
+use remuda_agent_model::action::UnitSpec;
 use remuda_api::link::{AnonymousVolume, DataSource, VolumeInventory};
 use remuda_sys::activation::{self, Daemon};
 use tokio::sync::{Notify, watch};
+
+use super::layout::Layout;
 
 /// The oldest API this agent speaks: Docker 20.10's.
 const OLDEST_API: (usize, usize) = (1, 41);
@@ -36,7 +39,7 @@ struct Inner {
     allows_gate: AtomicBool,
     is_host_shutting_down: AtomicBool,
     greetings: AtomicU64,
-    root_dir: Mutex<Option<PathBuf>>,
+    layout: Mutex<Option<Layout>>,
 }
 
 /// How the engine is.
@@ -78,7 +81,7 @@ impl Engine {
             allows_gate: AtomicBool::new(false),
             is_host_shutting_down: AtomicBool::new(false),
             greetings: AtomicU64::new(0),
-            root_dir: Mutex::new(None),
+            layout: Mutex::new(None),
         }))
     }
 
@@ -96,7 +99,21 @@ impl Engine {
 
     /// The directory of its images, containers and volumes, in its own mount namespace. None until it has answered.
     pub fn root_dir(&self) -> Option<PathBuf> {
-        self.0.root_dir.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.layout()?.root_dir
+    }
+
+    /// None until the engine has described itself.
+    pub(super) fn layout(&self) -> Option<Layout> {
+        self.0.layout.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The user and group on the host that are root in the container of `spec`.
+    pub(super) async fn root_ids(&self, spec: &UnitSpec) -> Result<(u32, u32), String> {
+        if self.layout().is_none() {
+            self.labels().await;
+        }
+        let ids = self.layout().and_then(|layout| layout.root_ids(spec));
+        ids.ok_or_else(|| "Docker has not reported how it maps user IDs: check `docker info`".to_owned())
     }
 
     /// How it was when last heard, and the next time that changes.
@@ -140,7 +157,7 @@ impl Engine {
         match info {
             Ok(info) => {
                 self.0.allows_gate.store(super::gate::suits_engine(&info), Ordering::Relaxed);
-                *self.0.root_dir.lock().unwrap_or_else(PoisonError::into_inner) = info.docker_root_dir.map(Into::into);
+                *self.0.layout.lock().unwrap_or_else(PoisonError::into_inner) = Some(Layout::of(&info));
                 Some(info.labels.unwrap_or_default())
             }
             Err(_) => self.0.state.borrow().labels.clone(),

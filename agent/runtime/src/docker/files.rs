@@ -57,11 +57,12 @@ impl Job {
             return Ok(());
         }
         let (folder, count) = (folder(&self.shared.owner).join(&self.spec.name), self.spec.files.len());
+        let root_ids = self.shared.engine.root_ids(&self.spec).await.map_err(Trouble::new)?;
         let contents = self.shared.contents.of(&self.spec);
         self.shared.placed.lock().insert(self.spec.name.clone());
         let place = move || match (has_all(&folder, count), contents) {
             (true, _) => Ok(Ok(())),
-            (false, Ok(files)) => put(&folder, &files).map(Ok),
+            (false, Ok(files)) => put(&folder, &files, root_ids).map(Ok),
             (false, Err(why)) => Ok(Err(why)),
         };
         let placed = where_the_engine_is(&self.shared.engine, place).await;
@@ -84,14 +85,14 @@ impl Shared {
     ) -> io::Result<()> {
         let folder = folder(&self.owner).join(unit);
         self.placed.lock().insert(unit.to_owned());
-        where_the_engine_is(&self.engine, move || put(&folder, &[]).and_then(|()| work(&folder))).await
+        where_the_engine_is(&self.engine, move || mount_folder(&folder).and_then(|()| work(&folder))).await
     }
 
     async fn provide_socket(&self, spec: &Arc<UnitSpec>, process: Option<Process>) -> io::Result<()> {
         let (folder, runtime) = (folder(&self.owner).join(&spec.name), tokio::runtime::Handle::current());
         let (spec, sockets) = (spec.clone(), self.sockets.clone());
         self.placed.lock().insert(spec.name.clone());
-        let provide = move || put(&folder, &[]).and_then(|()| sockets.provide(&spec, &folder, process, &runtime));
+        let provide = move || mount_folder(&folder).and_then(|()| sockets.provide(&spec, &folder, process, &runtime));
         where_the_engine_is(&self.engine, provide).await
     }
 
@@ -210,7 +211,7 @@ fn is_mounted(folder: &Path) -> bool {
     folder.parent().is_some_and(|parent| device(folder).is_some() && device(folder) != device(parent))
 }
 
-pub(super) fn put(folder: &Path, files: &[Filled]) -> io::Result<()> {
+fn mount_folder(folder: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     if !is_mounted(folder) {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
@@ -218,11 +219,20 @@ pub(super) fn put(folder: &Path, files: &[Filled]) -> io::Result<()> {
         // Kernels before 6.4 know no memory that is never swapped.
         memory("mode=700,noswap").or_else(|_| memory("mode=700"))?;
     }
+    Ok(())
+}
+
+/// Writes `files`. Their owners count from `root_ids`, the user and group on the host that are root in the container.
+pub(super) fn put(folder: &Path, files: &[Filled], root_ids: (u32, u32)) -> io::Result<()> {
+    mount_folder(folder)?;
     for (index, (file, content)) in files.iter().enumerate() {
         let (path, beside) = (folder.join(index.to_string()), folder.join("new"));
         let mut written = File::options().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
         written.write_all(content)?;
-        std::os::unix::fs::chown(&beside, Some(file.uid), Some(file.gid))?;
+        let owner = root_ids.0.checked_add(file.uid).zip(root_ids.1.checked_add(file.gid));
+        let (uid, gid) =
+            owner.ok_or_else(|| io::Error::other(format!("the owner of {} is out of range", file.target)))?;
+        std::os::unix::fs::chown(&beside, Some(uid), Some(gid))?;
         fs::set_permissions(&beside, Permissions::from_mode(file.mode))?;
         fs::rename(beside, path)?;
     }

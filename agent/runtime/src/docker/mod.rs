@@ -25,6 +25,7 @@ mod images;
 mod images_of_unit;
 mod kept;
 mod labels;
+mod layout;
 pub mod leftovers;
 mod logging;
 mod mounts;

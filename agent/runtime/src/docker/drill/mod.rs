@@ -119,7 +119,9 @@ impl DrillContainer {
         self.remove().await?;
         if !self.files.is_empty() {
             let (folder, contents) = (files_folder(&shared.owner).join(name), self.files.clone());
-            let placed = files::where_the_engine_is(&shared.engine, move || files::put(&folder, &contents)).await;
+            let root_ids = shared.engine.root_ids(&self.spec).await?;
+            let placed =
+                files::where_the_engine_is(&shared.engine, move || files::put(&folder, &contents, root_ids)).await;
             placed.map_err(|error| format!("write secrets and configs to memory: {error}"))?;
         }
         let mut body = body::unit(&self.spec, &files_owner(&shared.owner));
