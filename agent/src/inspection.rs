@@ -3,6 +3,7 @@
 //! It asks the kernel which ports the containers listen on. A connection would reach the application, wake it and count
 //! as its traffic.
 
+mod containerd;
 mod disks;
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Measures the disks of Docker, its volumes and the agent.
+//! Measures the disks of Docker, its image store, its volumes and the agent.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,18 +9,21 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::containerd::StoreDirectory;
 use crate::runtime::Engine;
 
 /// A measurement that takes longer is collected in the next round.
 const WAIT: Duration = Duration::from_secs(1);
 /// After this time, the file system counts as not responding.
 const HUNG_AFTER: Duration = Duration::from_secs(15);
+const STORE_ROLE: &str = "containerd";
 
 type Measurement = oneshot::Receiver<Result<[u64; 5], String>>;
 
 pub(super) struct Disks {
     data_dir: PathBuf,
     engine: Option<Engine>,
+    store: StoreDirectory,
     /// By role.
     known: BTreeMap<String, Watched>,
 }
@@ -44,17 +47,18 @@ struct Directory {
 
 impl Disks {
     pub(super) fn new(data_dir: PathBuf, engine: Option<Engine>) -> Disks {
-        Disks { data_dir, engine, known: BTreeMap::new() }
+        Disks { data_dir, engine, store: StoreDirectory::default(), known: BTreeMap::new() }
     }
 
     pub(super) async fn measure(&mut self) -> Vec<Disk> {
-        let (directories, mut before) = (self.directories().await, std::mem::take(&mut self.known));
+        let (directories, unknown) = self.directories().await;
+        let mut before = std::mem::take(&mut self.known);
         for directory in &directories {
             let mut watched = before.remove(&directory.role).unwrap_or_default();
             watched.pending.get_or_insert_with(|| (directory.measure(), Instant::now()));
             self.known.insert(directory.role.clone(), watched);
         }
-        let (deadline, mut disks) = (Instant::now() + WAIT, Vec::new());
+        let (deadline, mut disks) = (Instant::now() + WAIT, Vec::from_iter(unknown));
         for directory in &directories {
             if let Some(watched) = self.known.get_mut(&directory.role) {
                 disks.extend(watched.collect(directory, deadline).await);
@@ -63,9 +67,12 @@ impl Disks {
         disks
     }
 
-    /// Docker's come first, because the first role of a file system names its problem.
-    async fn directories(&self) -> Vec<Directory> {
-        let mut all = Vec::new();
+    /// Docker's come first, because the first role of a file system names its problem. Also returns the image store
+    /// if its directory cannot be found.
+    async fn directories(&mut self) -> (Vec<Directory>, Option<Disk>) {
+        let (mut all, mut unknown) = (Vec::new(), None);
+        let is_full =
+            |role: &str| self.known.get(role).and_then(|one| one.last.as_ref()).is_some_and(|disk| disk.is_full);
         if let Some((engine, root_dir)) = self.engine.as_ref().and_then(|engine| Some((engine, engine.root_dir()?))) {
             if let Ok(path) = engine.active_socket()
                 && let Ok(socket) = UnixStream::connect(path).await
@@ -74,21 +81,25 @@ impl Disks {
                 let pid = socket.peer_cred().ok().and_then(|peer| peer.pid()).filter(|pid| *pid > 0);
                 let process = Path::new("/proc").join(pid.map_or("self".to_owned(), |pid| pid.to_string()));
                 let mounts = tokio::fs::read(process.join("mounts")).await.unwrap_or_default();
-                all = of_engine(&root_dir, &process.join("root"), &String::from_utf8_lossy(&mounts));
-            } else if self.known.get("docker").and_then(|one| one.last.as_ref()).is_some_and(|disk| disk.is_full) {
+                let store = self.store.find(engine).await.unwrap_or_else(|error| {
+                    unknown = Some(Disk::new(STORE_ROLE, "unknown directory", Err(format!("{error:#}")), false));
+                    None
+                });
+                all = of_engine(&root_dir, store.as_deref(), &process.join("root"), &String::from_utf8_lossy(&mounts));
+            } else if is_full("docker") || is_full(STORE_ROLE) {
                 // A stopped engine is reported by itself, but its full disk may be the cause.
-                all = of_engine(&root_dir, Path::new("/proc/1/root"), "");
+                all = of_engine(&root_dir, self.store.last().as_deref(), Path::new("/proc/1/root"), "");
             }
         }
         let own = Directory { role: "agent".into(), path: self.data_dir.clone(), root: PathBuf::new() };
-        all.insert(all.len().min(2), own);
-        all.truncate(DISKS_MAX);
-        all
+        all.insert(all.iter().take_while(|one| !one.role.starts_with(VOLUME_ROLE_PREFIX)).count(), own);
+        all.truncate(DISKS_MAX - usize::from(unknown.is_some()));
+        (all, unknown)
     }
 }
 
-/// The engine's directory, that of its volumes, and each writable volume that is a mount of its own.
-fn of_engine(root_dir: &Path, root: &Path, mounts: &str) -> Vec<Directory> {
+/// The engine's directory, those of its volumes and its image store, and each writable volume that is a mount of its own.
+fn of_engine(root_dir: &Path, store: Option<&Path>, root: &Path, mounts: &str) -> Vec<Directory> {
     let volumes = root_dir.join("volumes");
     let directory = |role: String, path: &Path| Directory { role, path: path.to_owned(), root: root.to_owned() };
     let volume = |line: &str| {
@@ -98,7 +109,12 @@ fn of_engine(root_dir: &Path, root: &Path, mounts: &str) -> Vec<Directory> {
     };
     let mounted: BTreeMap<String, PathBuf> = mounts.lines().filter_map(volume).collect();
     let own = mounted.iter().map(|(name, path)| directory(format!("{VOLUME_ROLE_PREFIX}{name}"), path));
-    [directory("docker".into(), root_dir), directory("volumes".into(), &volumes)].into_iter().chain(own).collect()
+    let store = store.map(|path| directory(STORE_ROLE.into(), path));
+    [directory("docker".into(), root_dir), directory("volumes".into(), &volumes)]
+        .into_iter()
+        .chain(store)
+        .chain(own)
+        .collect()
 }
 
 impl Directory {
@@ -139,14 +155,14 @@ mod tests {
         let mounts = "/dev/sdb /srv/docker/volumes/db/_data ext4 rw,relatime 0 0\n\
                       /dev/sdc /srv/docker/volumes/iso/_data iso9660 ro 0 0\n\
                       overlay /srv/docker/overlay2/1f/merged overlay rw 0 0\n";
-        let found = of_engine(Path::new("/srv/docker"), Path::new("/proc/7/root"), mounts);
+        let found = of_engine(Path::new("/srv/docker"), None, Path::new("/proc/7/root"), mounts);
         assert_eq!(found.iter().map(|one| one.role.as_str()).collect::<Vec<_>>(), ["docker", "volumes", "volume:db"]);
     }
 
     #[tokio::test]
     async fn a_measurement_that_hangs_becomes_an_error_and_is_not_repeated() {
         let ((_never, result), directory) =
-            (oneshot::channel(), of_engine(Path::new("/"), Path::new(""), "").remove(0));
+            (oneshot::channel(), of_engine(Path::new("/"), None, Path::new(""), "").remove(0));
         let mut watched = Watched { last: None, pending: Some((result, Instant::now())) };
         assert_eq!(watched.collect(&directory, Instant::now()).await, None);
         watched.pending.as_mut().unwrap().1 -= HUNG_AFTER;

@@ -56,7 +56,7 @@ impl Inspection {
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Disk {
-    /// What the directory contains: `docker`, `volumes`, `volume:NAME`, `agent` or `server`.
+    /// What the directory contains: `docker`, `volumes`, `containerd`, `volume:NAME`, `agent` or `server`.
     #[prost(string, tag = "1")]
     pub role: String,
     #[prost(string, tag = "2")]

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use remuda_lab::engine::release::ENGINE_28;
 use remuda_lab::wait_for;
+use remuda_tests::engine::CONTAINERD_STORE;
 use remuda_tests::stack::{Fleet, text};
 use serde_json::Value;
 
@@ -55,6 +57,19 @@ fn a_host_whose_docker_disk_is_full_is_reported_and_gets_no_new_containers() -> 
     until_problems(&fleet, "disk-full", &[])?;
     fleet.remuda(&["scale", "a/idle=3"])?;
     ensure!(fleet.containers()?.iter().any(|container| container["host"] == "h2"));
+    a_full_image_store_is_reported(&fleet, "h1")
+}
+
+/// Restarts the host's Docker as Engine 28, with the containerd image store on a small disk, and fills that disk.
+fn a_full_image_store_is_reported(fleet: &Fleet, host: &str) -> Result<()> {
+    let configure = format!("echo '{CONTAINERD_STORE}' > ../../daemon.json");
+    in_volumes(fleet, host, &format!("{configure} && mount -t tmpfs -o size=8m small ../containerd"))?;
+    let engine = fleet.lab.engine(host)?.with_env("PATH", ENGINE_28.path()?);
+    engine.stop()?;
+    engine.start()?;
+    in_volumes(fleet, host, "dd if=/dev/zero of=../containerd/fill bs=1M count=9; true")?;
+    let full = until_problems(fleet, "disk-full", &[&format!("disk-full:{host}:containerd")])?.remove(0);
+    ensure!(text(&full, "message").contains("io.containerd.snapshotter.v1.overlayfs) is full"), "{full}");
     Ok(())
 }
 

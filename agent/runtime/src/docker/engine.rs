@@ -13,7 +13,7 @@ use remuda_api::link::{AnonymousVolume, DataSource, VolumeInventory};
 use remuda_sys::activation::{self, Daemon};
 use tokio::sync::{Notify, watch};
 
-use super::layout::Layout;
+use super::layout::{ImageStore, Layout};
 
 /// The oldest API this agent speaks: Docker 20.10's.
 const OLDEST_API: (usize, usize) = (1, 41);
@@ -100,6 +100,11 @@ impl Engine {
     /// The directory of its images, containers and volumes, in its own mount namespace. None until it has answered.
     pub fn root_dir(&self) -> Option<PathBuf> {
         self.layout()?.root_dir
+    }
+
+    /// None unless the engine uses the containerd image store.
+    pub fn image_store(&self) -> Option<ImageStore> {
+        self.layout()?.image_store
     }
 
     /// None until the engine has described itself.

@@ -175,6 +175,16 @@ impl Placed {
     }
 }
 
+impl Engine {
+    /// Runs `work` on a new thread in the engine's mount namespace.
+    pub async fn in_namespace<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        where_the_engine_is(self, work).await
+    }
+}
+
 /// Runs `work` on a thread of its own that sees the files the engine sees.
 pub(super) async fn where_the_engine_is<T: Send + 'static>(
     engine: &Engine,

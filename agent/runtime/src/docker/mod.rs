@@ -65,6 +65,7 @@ pub use self::drill::DrillContainer;
 pub use self::engine::{Engine, EngineError, EngineState};
 use self::hold_image::HoldImage;
 pub use self::images::{ImageRequest, ImageSource, Images, Needed};
+pub use self::layout::ImageStore;
 use self::record::{Record, WorkKind};
 pub use self::retention::{leftover_keepers, remove_keeper};
 pub use self::shared::DockerOptions;

@@ -60,7 +60,9 @@ pub(super) fn check(
 
 fn report(Located { owner, node_id, disk }: &Located, findings: &mut Findings) {
     let (content, advice) = match disk.role.as_str() {
-        "docker" | "volumes" => ("Docker's data".to_owned(), "; `docker system df` shows what Docker uses"),
+        "docker" | "volumes" | "containerd" => {
+            ("Docker's data".to_owned(), "; `docker system df` shows what Docker uses")
+        }
         "agent" | "server" => (format!("the {}'s data", disk.role), ""),
         role => (format!("volume {}", role.trim_start_matches(VOLUME_ROLE_PREFIX)), ""),
     };
