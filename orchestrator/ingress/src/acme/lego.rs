@@ -1,7 +1,9 @@
-//! Orders with the DNS-01 challenge, through version 4 of the program `lego`.
+//! Orders with the DNS-01 challenge, through version 4 or 5 of the program `lego`.
 //!
 //! lego gets the server's account and a certificate request, so it never sees the certificate's key or the key of the
 //! external account. The account's key reaches it through a file in memory. Its directory holds nothing secret.
+
+mod version;
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -14,18 +16,18 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use remuda_api::ingress::{AcmeSettings, DnsChallenge};
-use serde_json::json;
 
+use self::version::{USER, Version};
 use super::error::Error;
 use super::providers;
 use super::sandbox::{self, Access};
 
-const INSTALL: &str = "install lego 4 on every server, for example with `apt install lego`";
+const INSTALL: &str = "install a current release of lego on every server";
 const HELP_TIMEOUT: Duration = Duration::from_secs(20);
-/// lego names the account's directory after this value of `--email`. It does not send it.
-const USER: &str = "remuda";
-/// The files that lego writes. The first is the chain.
-const OUTPUTS: [&str; 3] = ["certificates/out.crt", "certificates/out.issuer.crt", "certificates/out.json"];
+const CHAIN: &str = "certificates/out.crt";
+/// The files that lego writes, with their modes. If lego 5 could read the last, it would take the order for a renewal.
+const OUTPUTS: [(&str, u32); 3] =
+    [(CHAIN, 0o644), ("certificates/out.issuer.crt", 0o644), ("certificates/out.json", 0o200)];
 /// The variables that lego inherits from the server.
 const PROXY_VARIABLES: [&str; 6] = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy"];
 const CA_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
@@ -44,15 +46,16 @@ pub(super) struct Request<'a> {
 
 /// Fails unless this server can run a suitable lego.
 pub async fn check() -> Result<(), String> {
+    installed_version().await.map(drop)
+}
+
+async fn installed_version() -> Result<Version, String> {
     let mut command = command()?;
     command.arg("--help").current_dir("/");
     let help = tokio::time::timeout(HELP_TIMEOUT, sandbox::run(command, &[], &Access::default())).await;
     let (status, help) = help.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(cannot_run)?;
-    // Version 5 has no such global option. Debian's build does not report its version.
-    if !status.success() || !help.contains("--dns.disable-cp") {
-        return Err(format!("the program `lego` on the server is not lego 4: {INSTALL}"));
-    }
-    Ok(())
+    let version = Version::of_help(&help).filter(|_| status.success());
+    version.ok_or_else(|| "the program `lego` on the server is not lego 4 or 5: install one of those".to_owned())
 }
 
 fn cannot_run(error: io::Error) -> String {
@@ -73,10 +76,11 @@ pub(super) async fn obtain(request: Request<'_>) -> Result<String, Error> {
     let Request { settings, dns, variables, .. } = request;
     // The settings can come from a backup or from a release with another list.
     providers::check(dns)?;
-    check().await?;
+    let version = installed_version().await?;
+    version.check_variables(variables)?;
     let cannot_prepare = |error| format!("cannot create lego's directory: {error}");
     let directory = tempfile::Builder::new().prefix("remuda-lego-").tempdir().map_err(cannot_prepare)?;
-    let mut access = prepare(directory.path(), &request).map_err(cannot_prepare)?;
+    let mut access = prepare(directory.path(), &request, version).map_err(cannot_prepare)?;
     let inherited = |name: &'static str| Some((name, std::env::var_os(name)?));
     let authorities: Vec<_> = CA_VARIABLES.into_iter().filter_map(inherited).collect();
     access.readable.extend(authorities.iter().flat_map(|(_, paths)| std::env::split_paths(paths)));
@@ -85,45 +89,42 @@ pub(super) async fn obtain(request: Request<'_>) -> Result<String, Error> {
     command.current_dir(directory.path()).envs(variables).envs(providers::wait_variable(dns)).envs(FIXED_VARIABLES);
     command.envs(PROXY_VARIABLES.into_iter().filter_map(inherited)).envs(authorities);
     command.envs(settings.ca_pem.as_ref().map(|_| ("LEGO_CA_CERTIFICATES", "ca.pem")));
-    // The account exists already. `--eab` only keeps lego from asking for a binding.
-    command.args(["--path=.", "--csr=request.pem", "--filename=out", "--accept-tos", "--eab", "--email", USER]);
-    command.arg(format!("--server={}", settings.directory)).arg(format!("--dns={}", dns.provider));
-    command.args(dns.resolvers.iter().map(|resolver| format!("--dns.resolvers={resolver}")));
-    command.args(dns.skip_propagation_check.then_some("--dns.disable-cp")).arg("run");
+    command.args(version.arguments(&settings.directory, dns));
 
     let key = sec1_pem(request.account_key_pkcs8).ok_or_else(|| "the account's key is not a P-256 key".to_owned())?;
     let (status, output) = sandbox::run(command, key.as_bytes(), &access).await.map_err(cannot_run)?;
     if !status.success() {
-        return Err(failure(&output, variables).unwrap_or_else(|| format!("lego ended with {status}").into()));
+        return Err(failure(version, &output, variables).unwrap_or_else(|| format!("lego ended with {status}").into()));
     }
-    let chain = fs::read_to_string(directory.path().join(OUTPUTS[0]));
+    let chain = fs::read_to_string(directory.path().join(CHAIN));
     Ok(chain.map_err(|error| format!("cannot read lego's certificate: {error}"))?)
 }
 
 /// Fills lego's directory. lego can change nothing in it but the content of [`OUTPUTS`].
-fn prepare(root: &Path, request: &Request) -> io::Result<Access> {
+fn prepare(root: &Path, request: &Request, version: Version) -> io::Result<Access> {
     let url = request.settings.directory.parse::<http::Uri>().map_err(io::Error::other)?;
     let server = url.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default();
     if server.trim_matches('.').is_empty() {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     let account = root.join("accounts").join(server.replace(':', "_")).join(USER);
-    for leaf in [account.join("keys"), root.join("certificates")] {
+    let keys = if version == Version::V4 { account.join("keys") } else { account.clone() };
+    for leaf in [keys.clone(), root.join("certificates")] {
         fs::create_dir_all(&leaf)?;
         let mut own = leaf.ancestors().take_while(|directory| directory.starts_with(root));
         own.try_for_each(|directory| fs::set_permissions(directory, Permissions::from_mode(0o755)))?;
     }
-    let write = |path: PathBuf, text: &str| {
+    let write = |path: PathBuf, text: &str, mode: u32| {
         fs::write(&path, text)?;
-        fs::set_permissions(&path, Permissions::from_mode(0o644)).map(|()| path)
+        fs::set_permissions(&path, Permissions::from_mode(mode)).map(|()| path)
     };
-    let registration =
-        json!({"email": USER, "registration": {"uri": request.account_url, "body": {"status": "valid"}}});
-    write(account.join("account.json"), &registration.to_string())?;
-    symlink("/proc/self/fd/0", account.join(format!("keys/{USER}.key")))?;
-    write(root.join("request.pem"), request.csr_pem)?;
-    write(root.join("ca.pem"), request.settings.ca_pem.as_deref().unwrap_or_default())?;
-    let writable = OUTPUTS.iter().map(|name| write(root.join(name), "")).collect::<io::Result<Vec<_>>>()?;
+    let registration = version.account(&request.settings.directory, request.account_url);
+    write(account.join("account.json"), &registration.to_string(), 0o644)?;
+    symlink("/proc/self/fd/0", keys.join(format!("{USER}.key")))?;
+    write(root.join("request.pem"), request.csr_pem, 0o644)?;
+    write(root.join("ca.pem"), request.settings.ca_pem.as_deref().unwrap_or_default(), 0o644)?;
+    let writable =
+        OUTPUTS.iter().map(|(name, mode)| write(root.join(name), "", *mode)).collect::<io::Result<Vec<_>>>()?;
     writable.iter().try_for_each(|file| chown(file, sandbox::user_id(), None))?;
     Ok(Access { readable: vec![root.to_owned()], writable })
 }
@@ -139,18 +140,10 @@ fn sec1_pem(pkcs8: &[u8]) -> Option<String> {
     Some(format!("-----BEGIN EC PRIVATE KEY-----\n{text}\n-----END EC PRIVATE KEY-----\n"))
 }
 
-/// The last entry of lego's log, which starts with `2030/01/31 12:00:00`. None if that entry is no error.
-fn failure(output: &str, variables: &BTreeMap<String, String>) -> Option<Error> {
-    fn after_time(line: &str) -> Option<&str> {
-        line.get(20..).filter(|_| line.as_bytes()[4] == b'/' && line.as_bytes()[13] == b':')
-    }
-    let output = redact(output, variables);
-    let mut entry = String::new();
-    for line in output.lines() {
-        entry = after_time(line).map_or_else(|| format!("{entry} {}", line.trim()), str::to_owned);
-    }
-    let entry = Some(entry.trim()).filter(|entry| !entry.is_empty() && !entry.starts_with("[INFO]"))?;
-    let advice = "; this build of lego lacks the provider: install a release of lego 4 from its project";
+/// The error with which lego's log ends, if any.
+fn failure(version: Version, output: &str, variables: &BTreeMap<String, String>) -> Option<Error> {
+    let entry = redact(&version.last_error(output)?, variables).split_whitespace().collect::<Vec<_>>().join(" ");
+    let advice = "; this lego lacks the provider: install a release from the lego project that has it";
     let advice = if entry.contains("unrecognized DNS provider") { advice } else { "" };
     Some(Error {
         is_rate_limited: [":rateLimited", "error: 429", "error: 503", "429 ::", "503 ::"]

@@ -1,7 +1,7 @@
 //! DNS-01 with lego, Knot as the DNS server, and Pebble with external account binding.
 //!
 //! lego queries only Knot. Its check of the zone's name servers uses `/etc/resolv.conf`, so it is off unless the server
-//! has a file of its own there.
+//! has a file of its own there. The tests work with the lego 4 or 5 that `PATH` names.
 
 use std::path::Path;
 
@@ -104,7 +104,8 @@ fn waiting_lego(fleet: &Fleet, who: &str) -> u32 {
     let is_lego = |pid: &u32| {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let output = || std::fs::read_to_string(format!("/proc/{pid}/fd/2")).unwrap_or_default();
-        status.starts_with("Name:\tlego\n") && status.contains(&parent) && output().contains("Checking DNS record")
+        let waits = |log: String| log.contains("Checking DNS record") || log.contains("waiting for record propagation");
+        status.starts_with("Name:\tlego\n") && status.contains(&parent) && waits(output())
     };
     let pids =
         || std::fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
@@ -154,7 +155,7 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
     fleet.deploy("shop", &shop(1, ", '*.wild.test'").replace("shop.test", "shop.wild.test")).unwrap();
     let error = || text(&fleet.list(&["cert", "ls"]).unwrap()[0], "error").to_owned();
     world.enable(fleet, "d3Jvbmctc2VjcmV0", "1s");
-    wait_until("the wrong secret is reported", LIMIT, || error().contains("rfc2136: ")).unwrap();
+    wait_until("the wrong secret is reported", LIMIT, || error().contains("DNS update failed")).unwrap();
     // This provider's error contains its URL.
     let variables = file(fleet, "dns.env", &format!("HTTPREQ_ENDPOINT=http://{ip}:1/hunter22-path?key=a%20b"));
     let dns = ["--acme-dns=httpreq", "--acme-dns-env-file", &variables, "--acme-dns-resolver", &ip];
@@ -196,9 +197,9 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
     fleet.lab.output("client", &["nft", "delete table inet t"]).unwrap();
     restart(fleet, &[("PATH", "/nonexistent".into()), ("HTTPS_PROXY", format!("http://{ip}:1")), ("NO_PROXY", ip)]);
     let error = fleet.remuda(&["ingress", "enable", "--acme-dns-wait=2s"]).unwrap_err().to_string();
-    assert!(error.contains("apt install lego"), "{error}");
+    assert!(error.contains("release of lego"), "{error}");
     fleet.remuda(&["cert", "rm", "*.wild.test"]).unwrap();
-    let is_reported = || fleet.remuda(&["cert", "ls", "-o", "json"]).unwrap().contains("apt install lego");
+    let is_reported = || fleet.remuda(&["cert", "ls", "-o", "json"]).unwrap().contains("release of lego");
     wait_until("the order reports that lego is missing", LIMIT, is_reported).unwrap();
 }
 
