@@ -3,7 +3,7 @@
 //! The phase is kept only in memory, so the next agent starts the containers again. The server needs no message for this:
 //! it takes a container out of service when its host reports it as draining.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::desired::{Desired, DesiredUnit};
+use crate::observed::{Unit, UnitState};
+use crate::plan::comes_back;
 use crate::runtime::Engine;
 use crate::source::resume;
 
@@ -53,14 +55,24 @@ impl Phase {
         desired
     }
 
-    /// Adjusts the statuses of the containers that the server still wants to run.
-    pub(crate) fn explain(self, containers: &mut [ContainerStatus], assigned: &Desired) {
+    /// Adjusts the statuses of the containers that the server still wants to run. [`crate::permits::explain`] has
+    /// already set the stopped ones to "pending".
+    pub(crate) fn explain(
+        self,
+        containers: &mut [ContainerStatus],
+        assigned: &Desired,
+        units: &BTreeMap<String, Unit>,
+    ) {
         if self == Phase::Running {
             return;
         }
         for status in containers {
             let Some(unit) = assigned.units.get(&status.name).filter(|unit| !unit.stop) else { continue };
             match status.state.as_str() {
+                "pending" if units.get(&status.name).is_some_and(|observed| has_completed(unit, observed)) => {
+                    (status.state, status.reason) = ("complete".into(), String::new());
+                    continue;
+                }
                 "running" => status.state = "draining".into(),
                 "pending" if self.stops(unit) => status.state = "stopped".into(),
                 _ if self.stops(unit) => {}
@@ -69,6 +81,13 @@ impl Phase {
             status.reason = REASON.into();
         }
     }
+}
+
+/// Whether a job has ended by itself, so that the server must not run it again. The Docker runtime reports a container
+/// that the shutdown has stopped as failed. The process runtime cannot tell the two apart.
+fn has_completed(wanted: &DesiredUnit, unit: &Unit) -> bool {
+    let is_clean_exit = matches!(unit.state, UnitState::Exited { code: 0, .. }) && wanted.spec.runtime != "process";
+    is_clean_exit && wanted.is_made_as_wanted(unit) && !comes_back(wanted.restart, 0)
 }
 
 /// Advances the phase, which the reconcile loop and the election of floating addresses follow.
@@ -148,7 +167,9 @@ fn stop_limit(shown: &Shown) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use remuda_agent_model::desired::fixtures::two_hosts;
+    use remuda_agent_model::desired::Restart;
+    use remuda_agent_model::desired::fixtures::{two_hosts, web_1};
+    use remuda_agent_model::status::statuses;
 
     use super::*;
 
@@ -166,5 +187,24 @@ mod tests {
         assert_eq!(stopped(Phase::Withdrawing), [false, false]);
         assert_eq!(stopped(Phase::Stopping), [true, false]);
         assert_eq!(stopped(Phase::StoppingSidekicks), [true, true]);
+    }
+
+    #[test]
+    fn a_job_that_ends_by_itself_during_the_shutdown_is_complete() {
+        let state_of = |restart, state| {
+            let mut assigned = crate::desired::desired(&two_hosts(), &[]).unwrap();
+            let unit = assigned.units.get_mut("shop-web-1").unwrap();
+            (unit.restart, unit.spec.runtime) = (restart, "docker".into());
+            let units = web_1(state, unit.spec.spec_revision);
+            let stopping = Phase::Stopping.apply(Arc::new(assigned.clone()));
+            let mut containers = statuses(&stopping, &units, &BTreeMap::new(), &Default::default());
+            crate::permits::explain(&mut containers, &assigned, &stopping);
+            Phase::Stopping.explain(&mut containers, &assigned, &units);
+            containers.into_iter().find(|status| status.name == "shop-web-1").unwrap().state
+        };
+        let exited = || UnitState::Exited { code: 0, reason: String::new(), lines: Vec::new() };
+        assert_eq!(state_of(Restart::OnFailure, exited()), "complete");
+        assert_eq!(state_of(Restart::Always, exited()), "stopped");
+        assert_eq!(state_of(Restart::OnFailure, UnitState::Failed { reason: "interrupted".into() }), "stopped");
     }
 }
