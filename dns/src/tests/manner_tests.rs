@@ -144,6 +144,8 @@ fn the_last_resort_are_those_that_run_and_only_while_nobody_serves() {
     assert_eq!(said(&view(&fleet), HOST, "web.shop", A), all, "the fourth does not run");
     assert_eq!(said(&view(&fleet), HOST, "_80._tcp.web.shop", SRV), "NOERROR [SOA of shop.]");
     assert_eq!(said(&view(&fleet), HOST, "tasks.web.shop", A), "NOERROR [SOA of shop.]");
+    fleet.endpoints[2].silent = true;
+    assert_eq!(said(&view(&fleet), HOST, "web.shop", A), "NOERROR 10.42.0.5 10.42.1.2", "its host is dead");
     fleet.services[0].leaving = true;
     assert_eq!(said(&view(&fleet), HOST, "web.shop", A), "NOERROR [SOA of shop.]");
     (fleet.services[0].leaving, fleet.services[0].dns) = (false, None);

@@ -248,7 +248,9 @@ impl View {
         let list = match serves {
             true => &mut service.members,
             // One that runs and is unhealthy is told as draining, like one that is about to stop.
-            false if service.has_last_resort && (endpoint.serving || endpoint.draining) => &mut service.spare,
+            false if service.has_last_resort && (endpoint.serving || endpoint.draining && !endpoint.silent) => {
+                &mut service.spare
+            }
             false => return,
         };
         // Overlay addresses are unique; only members on their host's network may share one.
