@@ -10,7 +10,7 @@ pub(crate) mod full_mtu;
 mod host6;
 mod mss;
 pub(crate) mod namespaces;
-mod offloads;
+pub(crate) mod offloads;
 mod protection;
 mod sources;
 pub(crate) mod state;

@@ -70,6 +70,7 @@ pub use self::host::cgroup::use_cgroup_root_of_init;
 use self::host::endpoint;
 pub use self::host::endpoint::device_name;
 pub use self::host::namespaces::{NamespaceFacts, namespace_facts, raise_loopback};
+pub use self::host::offloads::passes_tunnel_gso;
 use self::host::state::HostState;
 pub use self::interfaces::Interfaces;
 use self::lb::audit::{self, Audit};

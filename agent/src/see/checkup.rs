@@ -1,12 +1,13 @@
 //! Runs the checks of `remuda doctor` inside the agent, together with those that send real packets.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use futures::future::join_all;
 use remuda_agent_doctor::{Finding, Verdict, judge, look};
 use remuda_agent_gossip::roster::Roster;
 use remuda_agent_gossip::{Peers, tunnel};
+use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::options::{AgentOptions, AssignmentSource};
 use remuda_agent_model::shown::Shown;
 use remuda_agent_runtime::Runtimes;
@@ -15,7 +16,7 @@ use remuda_api::see::doctor::{Check, CheckVerdict, Checkup, CheckupOptions, Link
 use remuda_api::tunnel::family;
 
 use super::reach::{self, Client};
-use super::transfer;
+use super::transfer::{self, Path};
 
 /// Limits one measurement to a few thousand packets.
 const PEERS_MAX: usize = 256;
@@ -41,12 +42,10 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
     let client = client(host, shown);
     let fleet = shown.told.as_ref().and_then(|told| told.rest().fleet.as_ref());
     let domain = fleet.map_or("", |fleet| fleet.cluster_domain.as_str());
-    let neighbours = neighbours(shown);
-    if !neighbours.is_empty()
-        && let Err(error) = transfer::listen(config.overlay_ip, neighbours.iter().map(|(_, ip)| *ip).collect())
-    {
-        tracing::warn!(%error, "cannot listen for the test transfers of other hosts");
-    }
+    // Only a server asks all hosts at the same time.
+    let has_server = matches!(host.options.source, AssignmentSource::Server { .. });
+    let neighbours = if has_server { neighbours(shown) } else { Vec::new() };
+    listen(config, &neighbours);
     let (links, dns, egress) = tokio::join!(
         links(host, shown, options.peers_max, None),
         reach::dns(client.as_ref(), config.dns_ip, domain, options.resolve.as_deref()),
@@ -57,8 +56,8 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
     let pools = [config.overlay_pools.as_slice(), &config.vip_pools].concat();
     let findings = tokio::task::spawn_blocking(move || judge(&runtime.block_on(look::look(&agent, &pools))));
     let works = |name: &str| links.iter().flatten().any(|link| link.peer == name && link.verdict == CheckVerdict::Ok);
-    let reached = neighbours.iter().filter(|(name, _)| works(name));
-    let transfers = join_all(reached.map(|(name, ip)| transfer::check(config.overlay_ip, *ip, name))).await;
+    let reached = neighbours.iter().filter(|peer| works(&peer.name));
+    let transfers = join_all(reached.map(|peer| transfers(config, peer))).await;
     let findings = findings.await.map_err(|error| format!("the checks ended early: {error}"))?;
     let mut checks: Vec<Check> = findings.into_iter().map(check).chain(dns).chain([egress]).collect();
     let links = links.unwrap_or_else(|why| {
@@ -72,12 +71,47 @@ pub(super) async fn checkup(host: &HostHandles, shown: &Shown, options: &Checkup
     Ok(Checkup { host: host.options.name.clone(), checks, links })
 }
 
-/// The name and overlay address of the nearest peer on each side. The choice is symmetric.
-fn neighbours(shown: &Shown) -> Vec<(String, Ipv4Addr)> {
+/// A peer for the test transfers.
+struct Neighbour {
+    name: String,
+    overlay_ip: Ipv4Addr,
+    /// None if the tunnel to it uses IPv6.
+    underlay_ip: Option<Ipv4Addr>,
+}
+
+fn listen(config: &HostConfig, neighbours: &[Neighbour]) {
+    let overlay: Vec<Ipv4Addr> = neighbours.iter().map(|peer| peer.overlay_ip).collect();
+    let underlay = neighbours.iter().filter_map(|peer| peer.underlay_ip).collect();
+    for (own, peers) in [(config.overlay_ip, overlay), (config.underlay_ip, underlay)] {
+        if !peers.is_empty()
+            && let Err(error) = transfer::listen(own, peers)
+        {
+            tracing::warn!(%error, "cannot listen at {own} for the test transfers of other hosts");
+        }
+    }
+}
+
+/// Returns nothing if the peer does not take part.
+async fn transfers(config: &HostConfig, peer: &Neighbour) -> Vec<Check> {
+    let reply = async {
+        let ip = peer.underlay_ip.filter(|_| remuda_agent_dataplane::passes_tunnel_gso(&config.uplinks))?;
+        transfer::check(Path::Reply, config.underlay_ip, ip, &peer.name).await
+    };
+    let (overlay, reply) =
+        tokio::join!(transfer::check(Path::Overlay, config.overlay_ip, peer.overlay_ip, &peer.name), reply);
+    overlay.map_or_else(Vec::new, |overlay| [overlay].into_iter().chain(reply).collect())
+}
+
+/// The nearest peer on each side. The choice is symmetric.
+fn neighbours(shown: &Shown) -> Vec<Neighbour> {
     let Some(assignment) = shown.told.as_ref().map(|told| told.rest()) else { return Vec::new() };
     let targets = Roster::of(assignment).map(|roster| tunnel::targets::nearest(&roster, &shown.observed.kernel, 1));
     let name = |id: u16| assignment.nodes.iter().find(|node| node.id == u32::from(id)).map(|node| node.name.clone());
-    targets.into_iter().flatten().filter_map(|target| Some((name(target.node_id)?, target.host_ip))).collect()
+    let neighbour = |target: tunnel::targets::Target| {
+        let underlay_ip = if let IpAddr::V4(ip) = target.underlay_ip { Some(ip) } else { None };
+        Some(Neighbour { name: name(target.node_id)?, overlay_ip: target.host_ip, underlay_ip })
+    };
+    targets.into_iter().flatten().filter_map(neighbour).collect()
 }
 
 /// Measures the tunnel to the nearest peers, or only to the one of them with the underlay address `peer_ip`.

@@ -1,4 +1,4 @@
-//! Sends bulk data through the overlay to neighbouring hosts and back, for `remuda doctor --fleet`.
+//! Sends bulk data to neighbouring hosts and back, for `remuda doctor --fleet`.
 //!
 //! Probes are single packets. Only a stream makes the kernel merge packets, which a faulty offload then loses.
 
@@ -6,16 +6,22 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use nix::sys::socket::{setsockopt, sockopt};
 use remuda_abi::addr::METADATA_LISTEN_PORT;
+use remuda_abi::tunnel::REPLY_PROBE_MARK;
 use remuda_api::see::doctor::{Check, CheckVerdict};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Firewalls already admit this port from `remuda0`. The metadata API has it at another address.
+/// Firewalls admit this port from `remuda0`, but may close it on the underlay. The metadata API has it at another address.
 const PORT: u16 = METADATA_LISTEN_PORT;
+/// The listener sends this first, so that another program at the port receives no data.
+const GREETING: &[u8; 16] = b"remuda transfer\n";
 const TRANSFER_BYTES: usize = 1 << 20;
+/// A path that loses its merged packets carries about half of this within the timeout.
+const STALLED_BYTES: usize = 256 << 10;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The peer begins to listen when it receives the same request from the server.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -25,7 +31,15 @@ const LISTEN_TIME: Duration = Duration::from_secs(15);
 /// Allows for four neighbours and several concurrent requests.
 const CONNECTIONS_MAX: usize = 32;
 
-/// Echoes what `peers` send to this host's overlay address, for [`LISTEN_TIME`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Path {
+    /// Between the overlay addresses.
+    Overlay,
+    /// Between the underlay addresses, with the offload state of a reply that an ingress host sends on to a client.
+    Reply,
+}
+
+/// Echoes what `peers` send to this address of the host, for [`LISTEN_TIME`].
 pub(super) fn listen(own: Ipv4Addr, peers: Vec<Ipv4Addr>) -> io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     // The listener of an earlier request may still be open.
@@ -41,6 +55,7 @@ async fn echo(listener: TcpListener, peers: Vec<Ipv4Addr>) {
         if connections.len() < CONNECTIONS_MAX && matches!(from.ip(), IpAddr::V4(ip) if peers.contains(&ip)) {
             connections.spawn(async move {
                 let (reader, mut writer) = stream.split();
+                writer.write_all(GREETING).await?;
                 let mut reader = tokio::io::BufReader::with_capacity(1 << 16, reader.take(TRANSFER_BYTES as u64));
                 tokio::io::copy_buf(&mut reader, &mut writer).await
             });
@@ -48,18 +63,26 @@ async fn echo(listener: TcpListener, peers: Vec<Ipv4Addr>) {
     }
 }
 
-/// Returns no result if the peer does not take part, because it is older or was not asked.
-pub(super) async fn check(own: Ipv4Addr, peer: Ipv4Addr, name: &str) -> Option<Check> {
-    let result = |verdict, message: String| Check::new("fleet", "transfer", verdict, message);
-    let unverified = |why: &str| {
-        let warning = result(CheckVerdict::Warn, format!("bulk traffic to {name} is not verified: {why}"));
-        warning.with_fix(format!("allow TCP port {PORT} on remuda0 on {name}, and run the command again"))
+/// Returns no result for the overlay if the peer does not take part, because it is older or was not asked.
+pub(super) async fn check(path: Path, own: Ipv4Addr, peer: Ipv4Addr, name: &str) -> Option<Check> {
+    let (check, via, place) = match path {
+        Path::Overlay => ("transfer", "", format!("on remuda0 on {name}")),
+        Path::Reply => ("reply-transfer", " as a forwarded reply", format!("from {own} to {peer}")),
     };
-    let mut stream = match connect(own, peer).await {
+    let result = |verdict, message: String| Check::new("fleet", check, verdict, message);
+    let unverified = |why: &str| {
+        let warning = result(CheckVerdict::Warn, format!("bulk traffic to {name}{via} is not verified: {why}"));
+        warning.with_fix(format!("allow TCP port {PORT} {place}, and run the command again"))
+    };
+    let mut stream = match connect(path, own, peer).await {
         Ok(stream) => stream,
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return None,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && path == Path::Overlay => return None,
         Err(error) => return Some(unverified(&error.to_string())),
     };
+    let mut greeting = [0; GREETING.len()];
+    if timeout(TRANSFER_TIMEOUT, stream.read_exact(&mut greeting)).await.is_err() || greeting != *GREETING {
+        return Some(unverified("its agent did not answer at the port"));
+    }
     let sent = (0..=u8::MAX).collect::<Vec<u8>>().repeat(TRANSFER_BYTES / 256);
     let mut echoed = Vec::with_capacity(TRANSFER_BYTES);
     let (reader, mut writer) = stream.split();
@@ -67,27 +90,31 @@ pub(super) async fn check(own: Ipv4Addr, peer: Ipv4Addr, name: &str) -> Option<C
     let exchange = async { tokio::try_join!(writer.write_all(&sent), reader.read_to_end(&mut echoed)) };
     let is_late = timeout(TRANSFER_TIMEOUT, exchange).await.is_err();
     let (kib, seconds) = (echoed.len() >> 10, TRANSFER_TIMEOUT.as_secs());
-    let fault = if echoed == sent {
-        return Some(result(CheckVerdict::Ok, format!("1 MiB reached {name} and returned")));
+    let (verdict, fault) = if echoed == sent {
+        return Some(result(CheckVerdict::Ok, format!("1 MiB reached {name}{via} and returned")));
     } else if !sent.starts_with(&echoed) {
-        format!("data that was sent to {name} returned changed")
+        (CheckVerdict::Fail, format!("data that was sent to {name}{via} returned changed"))
     } else if is_late {
-        format!("small packets reach {name}, but only {kib} KiB of 1 MiB returned in {seconds} s")
+        let verdict = if echoed.len() < STALLED_BYTES { CheckVerdict::Fail } else { CheckVerdict::Warn };
+        (verdict, format!("small packets reach {name}{via}, but only {kib} KiB of 1 MiB returned in {seconds} s"))
     } else {
         return Some(unverified("the connection was closed"));
     };
-    Some(result(CheckVerdict::Fail, fault).with_fix(
+    Some(result(verdict, fault).with_fix(
         "unless the network is that slow, a card's offload is faulty: on both hosts, try \
          `ethtool -K INTERFACE tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`, and then `tx off`",
     ))
 }
 
-async fn connect(own: Ipv4Addr, peer: Ipv4Addr) -> io::Result<TcpStream> {
+async fn connect(path: Path, own: Ipv4Addr, peer: Ipv4Addr) -> io::Result<TcpStream> {
     let mut last = io::Error::from(io::ErrorKind::TimedOut);
     let attempts = async {
         loop {
             let socket = TcpSocket::new_v4()?;
             socket.bind((own, 0).into())?;
+            if path == Path::Reply {
+                setsockopt(&socket, sockopt::Mark, &REPLY_PROBE_MARK)?;
+            }
             match socket.connect((peer, PORT).into()).await {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => last = error,
                 result => return result,

@@ -24,6 +24,8 @@ pub const TUNNEL_MARK: u32 = 0x5245_4d55;
 pub const NAT_REPLY_MARK: u32 = 0x5245_4d52;
 /// skb mark of an outside client's packet for a backend outside the fleet: "REMO". The agent's nftables table masquerades it.
 pub const OUTSIDE_BACKEND_MARK: u32 = 0x5245_4d4f;
+/// skb mark of a test transfer's packets, which get the offload state of a reply that came through the tunnel: "REMT".
+pub const REPLY_PROBE_MARK: u32 = 0x5245_4d54;
 
 /// The mark of a dropped frame that the agent sends again through `remuda0`. The frame is followed by the index of the
 /// interface at which it had arrived, as four bytes in network order.

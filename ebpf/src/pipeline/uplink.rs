@@ -27,7 +27,7 @@ use remuda_abi::{
     host::{HOST_HAS_HOST_BACKENDS, HOST_MORE_POOLS, HOST_REQUIRES_ENCRYPTION, Host},
     route::{Route, RouteKind},
     stage::Stage,
-    tunnel::{Kind, TUNNEL_MARK},
+    tunnel::{Kind, REPLY_PROBE_MARK, TUNNEL_MARK},
 };
 
 /// Tunnel packets, published ports, and what may not come in at all; everything else is the kernel's.
@@ -283,6 +283,12 @@ pub(crate) fn leaves<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, St
     let host = t.host().ok_or(Stop::Pass)?;
     if p.mark() == TUNNEL_MARK {
         return Err(if host.flags & HOST_REQUIRES_ENCRYPTION == 0 { Stop::Pass } else { DropReason::ClearText.into() });
+    }
+    if p.mark() == REPLY_PROBE_MARK && p.is_gso() {
+        // The bytes stay the same. The mark is cleared, because an uplink below this one has the same hook.
+        p.set_mark(0);
+        p.push_room()?;
+        p.pop_room()?;
     }
     p.pull(V4::HEADERS_BYTES);
     let has_host_backends = host.flags & HOST_HAS_HOST_BACKENDS != 0;

@@ -46,6 +46,12 @@ fn harmful(card: &str) -> Option<(Features<'_>, Vec<&'static str>)> {
     (!names.is_empty()).then_some((features, names))
 }
 
+/// Whether replies from the tunnel reach the driver of one of these uplinks with the tunnel GSO type.
+pub fn passes_tunnel_gso(uplinks: &[String]) -> bool {
+    let offers = |features: Features| TUNNEL_SEGMENTATION.iter().any(|name| features.is_on(name));
+    !kernel_clears_tunnel_gso() && uplinks.iter().any(|name| Features::of(name).is_ok_and(offers))
+}
+
 pub(super) fn apply(kernel: &mut HostState, cards: &[String]) -> Result<(), KernelError> {
     for card in cards {
         let Some((features, names)) = harmful(card) else { continue };

@@ -10,7 +10,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 use remuda_lab::virtio::Card;
-use remuda_lab::{netns, wait_for};
+use remuda_lab::{netns, skip, wait_for};
 use serde_json::json;
 
 use super::site::{Container, Site, limit};
@@ -124,15 +124,15 @@ impl Guests {
     fn has_tunnel_offload(&self, on: &str, device: &str) -> Result<bool> {
         Ok(self.site.sh(on, &format!("ethtool -k {device}"))?.contains("tx-udp_tnl-segmentation: on"))
     }
+}
 
-    /// The verdicts of `doctor --fleet` on bulk transfers.
-    fn transfer_verdicts(&self) -> Result<Vec<String>> {
-        let report: serde_json::Value = serde_json::from_slice(&self.site.run("h1", "doctor --fleet -o json")?.stdout)?;
-        let rows = report["rows"].as_array().context("no rows")?;
-        let checks = rows.iter().filter_map(|row| row["checks"].as_array()).flatten();
-        let transfers = checks.filter(|check| check["check"] == "transfer").inspect(|check| println!("{check}"));
-        Ok(transfers.filter_map(|check| Some(check["verdict"].as_str()?.to_owned())).collect())
-    }
+/// The verdicts of `doctor --fleet` on one kind of bulk transfer.
+fn verdicts(site: &Site, kind: &str) -> Result<Vec<String>> {
+    let report: serde_json::Value = serde_json::from_slice(&site.run("h1", "doctor --fleet -o json")?.stdout)?;
+    let rows = report["rows"].as_array().context("no rows")?;
+    let checks = rows.iter().filter_map(|row| row["checks"].as_array()).flatten();
+    let transfers = checks.filter(|check| check["check"] == kind).inspect(|check| println!("{check}"));
+    Ok(transfers.filter_map(|check| Some(check["verdict"].as_str()?.to_owned())).collect())
 }
 
 /// Programs that `start` starts find the kernel's BTF empty.
@@ -206,12 +206,14 @@ fn virtio_cards_accept_bulk_traffic_on_every_path_and_doctor_notices_a_faulty_on
     let is_offered = guests.has_tunnel_offload("r", "h2")?;
     ensure!(!guests.has_tunnel_offload("h2", "eth0")?, "the agent of h2 has left tunnel segmentation on");
     guests.check_each_offload()?;
-    wait_for("both hosts pass the transfer", limit(), || Ok((guests.transfer_verdicts()? == ["ok"; 2]).then_some(())))?;
+    wait_for("both hosts pass the transfer", limit(), || {
+        Ok((verdicts(&guests.site, "transfer")? == ["ok"; 2]).then_some(()))
+    })?;
 
     if guests.has_tunnel_offload("h1", "eth0")? {
         guests.cards[0].set_faulty(true);
-        let verdicts = guests.transfer_verdicts()?;
-        ensure!(!verdicts.is_empty() && verdicts.iter().all(|verdict| verdict == "fail"), "{verdicts:?}");
+        let fails = |verdicts: Vec<String>| !verdicts.is_empty() && verdicts.iter().all(|verdict| verdict == "fail");
+        wait_for("the transfer fails", limit(), || Ok(fails(verdicts(&guests.site, "transfer")?).then_some(())))?;
         guests.cards[0].set_faulty(false);
     }
     if is_offered {
@@ -226,6 +228,33 @@ fn virtio_cards_accept_bulk_traffic_on_every_path_and_doctor_notices_a_faulty_on
     guests.site.leave()?;
     assert_eq!(guests.has_tunnel_offload("h2", "eth0")?, is_offered);
     Ok(())
+}
+
+/// The agent of `h2` sees only a veth, and the virtio card behind it rejects what has a wrong tunnel GSO type.
+#[test]
+fn doctor_notices_a_card_that_loses_forwarded_replies() -> Result<()> {
+    let mut site = Site::new("replies", "r h1 h2")?;
+    let card = Card::new([(&site.ns("h1"), "eth0"), (&site.ns("r"), "h1")])?;
+    if !site.sh("r", "ethtool -k h1")?.contains("tx-udp_tnl-segmentation: on") {
+        skip("the tap devices of this kernel have no tunnel segmentation");
+        return Ok(());
+    }
+    site.cable("h2 eth0 192.168.1.3/24", "r h2")?;
+    site.sh("r", "ip link add br0 up type bridge; ip link set dev h1 master br0 up; ip link set dev h2 master br0")?;
+    site.sh("h1", "ip link set eth0 up; ip addr add 192.168.1.2/24 dev eth0")?;
+    for host in ["h1", "h2"] {
+        site.sh(host, "ip route add default via 192.168.1.1")?;
+    }
+    site.server("--advertise 192.168.1.2")?;
+    without_btf(|| site.agent("h2", "192.168.1.2:8443", "--advertise 192.168.1.3"))?;
+    let wait_for_verdict = |verdict: &str| {
+        wait_for(verdict, limit(), || Ok((verdicts(&site, "reply-transfer")? == [verdict]).then_some(())))
+    };
+    wait_for_verdict("fail")?;
+    ensure!(card.rejected() > 0, "the card has rejected no packet");
+    site.sh("h2", "ethtool -K eth0 tso off gso off sg off")?;
+    wait_for_verdict("ok")?;
+    site.leave()
 }
 
 #[test]
