@@ -17,7 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use remuda_api::ingress::{AcmeSettings, DnsChallenge};
 
-use self::version::{USER, Version};
+use self::version::{RATE_LIMIT_WAIT, USER, Version};
 use super::error::Error;
 use super::providers;
 use super::sandbox::{self, Access};
@@ -52,7 +52,7 @@ pub async fn check() -> Result<(), String> {
 async fn installed_version() -> Result<Version, String> {
     let mut command = command()?;
     command.arg("--help").current_dir("/");
-    let help = tokio::time::timeout(HELP_TIMEOUT, sandbox::run(command, &[], &Access::default())).await;
+    let help = tokio::time::timeout(HELP_TIMEOUT, sandbox::run(command, &[], &Access::default(), None)).await;
     let (status, help) = help.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(cannot_run)?;
     let version = Version::of_help(&help).filter(|_| status.success());
     version.ok_or_else(|| "the program `lego` on the server is not lego 4 or 5: install one of those".to_owned())
@@ -92,7 +92,8 @@ pub(super) async fn obtain(request: Request<'_>) -> Result<String, Error> {
     command.args(version.arguments(&settings.directory, dns));
 
     let key = sec1_pem(request.account_key_pkcs8).ok_or_else(|| "the account's key is not a P-256 key".to_owned())?;
-    let (status, output) = sandbox::run(command, key.as_bytes(), &access).await.map_err(cannot_run)?;
+    let (status, output) =
+        sandbox::run(command, key.as_bytes(), &access, Some(RATE_LIMIT_WAIT)).await.map_err(cannot_run)?;
     if !status.success() {
         return Err(failure(version, &output, variables).unwrap_or_else(|| format!("lego ended with {status}").into()));
     }
@@ -146,7 +147,7 @@ fn failure(version: Version, output: &str, variables: &BTreeMap<String, String>)
     let advice = "; this lego lacks the provider: install a release from the lego project that has it";
     let advice = if entry.contains("unrecognized DNS provider") { advice } else { "" };
     Some(Error {
-        is_rate_limited: [":rateLimited", "error: 429", "error: 503", "429 ::", "503 ::"]
+        is_rate_limited: [":rateLimited", "error: 429", "error: 503", "429 ::", "503 ::", "HTTP status 503"]
             .iter()
             .any(|s| entry.contains(s)),
         is_account_invalid: entry.contains(":accountDoesNotExist"),

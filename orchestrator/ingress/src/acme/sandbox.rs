@@ -1,7 +1,8 @@
 //! Runs an external program with few privileges, and kills it when its caller or the server ends.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -56,9 +57,16 @@ pub(super) fn user_id() -> Option<u32> {
 }
 
 /// Returns the exit status and the output. `input` becomes a file in memory, which `/proc/self/fd/0` opens.
-pub(super) async fn run(mut command: Command, input: &[u8], access: &Access) -> io::Result<(ExitStatus, String)> {
+///
+/// The program is killed if it prints `last_text`.
+pub(super) async fn run(
+    mut command: Command,
+    input: &[u8],
+    access: &Access,
+    last_text: Option<&'static str>,
+) -> io::Result<(ExitStatus, String)> {
     let in_memory = || memfd_create(c"remuda", MFdFlags::MFD_CLOEXEC).map(File::from);
-    let (mut stdin, mut output) = (in_memory()?, in_memory()?);
+    let (mut stdin, output) = (in_memory()?, in_memory()?);
     stdin.write_all(input)?;
     command.stdin(stdin).stdout(output.try_clone()?).stderr(output.try_clone()?).process_group(0);
     let rules = landlock_rules(Path::new(command.get_program()), access).map_err(io::Error::other)?;
@@ -83,19 +91,27 @@ pub(super) async fn run(mut command: Command, input: &[u8], access: &Access) -> 
     // SAFETY: the closure only makes system calls, and does not allocate.
     unsafe { command.pre_exec(confine) };
     let ((_caller, cancelled), (done, result)) = (mpsc::channel(), tokio::sync::oneshot::channel());
+    let watched = output.try_clone()?;
+    let is_over = move || last_text.is_some_and(|last| text_of(&watched).is_ok_and(|text| text.contains(last)));
     // The death signal follows the thread that starts the process, so the process gets a thread of its own.
-    std::thread::Builder::new().name("sandbox".into()).spawn(move || done.send(supervise(command, &cancelled)))?;
+    std::thread::Builder::new()
+        .name("sandbox".into())
+        .spawn(move || done.send(supervise(command, &cancelled, is_over)))?;
     let status = result.await.map_err(io::Error::other)??;
-    let mut text = Vec::new();
-    output.rewind()?;
-    output.read_to_end(&mut text)?;
-    Ok((status, String::from_utf8_lossy(&text).into_owned()))
+    Ok((status, text_of(&output)?))
 }
 
-fn supervise(mut command: Command, cancelled: &Receiver<()>) -> io::Result<ExitStatus> {
+/// Leaves the file's offset alone, because the program shares it.
+fn text_of(output: &File) -> io::Result<String> {
+    let mut text = vec![0; output.metadata()?.len().min(FILE_MAX_BYTES) as usize];
+    output.read_exact_at(&mut text, 0)?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+fn supervise(mut command: Command, cancelled: &Receiver<()>, is_over: impl Fn() -> bool) -> io::Result<ExitStatus> {
     let mut child = command.spawn()?;
     while child.try_wait()?.is_none() {
-        if cancelled.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
+        if cancelled.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Disconnected) || is_over() {
             child.kill()?;
             break;
         }
@@ -129,8 +145,16 @@ mod tests {
         for (readable, is_read) in [(vec!["/etc/passwd".into()], true), (Vec::new(), !has_landlock)] {
             let mut command = Command::new("/bin/cat");
             command.arg("/etc/passwd").current_dir("/");
-            let (status, output) = run(command, &[], &Access { readable, ..Access::default() }).await.unwrap();
+            let (status, output) = run(command, &[], &Access { readable, ..Access::default() }, None).await.unwrap();
             assert_eq!((status.success(), output.contains("root:")), (is_read, is_read), "{output}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_program_is_killed_when_it_prints_the_last_text() {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "echo waiting; while :; do :; done"]).current_dir("/");
+        let (status, output) = run(command, &[], &Access::default(), Some("waiting")).await.unwrap();
+        assert_eq!((status.code(), output.as_str()), (None, "waiting\n"));
     }
 }

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 /// lego names the account's directory and key after this ID. It does not send it.
 pub(super) const USER: &str = "remuda";
+/// Newer releases log this, and then wait for as long as `Retry-After` demands, which can be a week.
+pub(super) const RATE_LIMIT_WAIT: &str = "retry: acme: error: 429";
 /// lego 5 would ignore these variables, and send the credentials to the provider's default address.
 const REMOVED_IN_V5: [&str; 2] = ["SELECTEL_BASE_URL", "VSCALE_BASE_URL"];
 
@@ -89,7 +91,7 @@ fn last_text_error(output: &str) -> Option<String> {
 fn last_json_error(output: &str) -> Option<String> {
     let entry: Value = serde_json::from_str(output.lines().last()?).ok()?;
     let text = entry["error"].as_str().or(entry["msg"].as_str());
-    text.filter(|_| entry["level"] == "ERROR").map(str::to_owned)
+    text.filter(|text| entry["level"] == "ERROR" || text.contains(RATE_LIMIT_WAIT)).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -109,6 +111,18 @@ mod tests {
             ("lego: acme: error: 429 <HTTPREQ_PASSWORD>", true)
         );
         assert!(failure(Version::V5, info, &variables).is_none());
+    }
+
+    #[test]
+    fn a_wait_for_a_rate_limit_and_an_unavailable_authority_count_as_rate_limits() {
+        let logs = [
+            (Version::V4, "2030/01/31 12:00:00 [WARN] retry: acme: error: 429 :: POST"),
+            (Version::V5, r#"{"level":"WARN","msg":"retry: acme: error: 429 :: POST"}"#),
+            (Version::V5, r#"{"level":"ERROR","error":"giving up after 6 attempt(s): unexpected HTTP status 503"}"#),
+        ];
+        for (version, log) in logs {
+            assert!(failure(version, log, &BTreeMap::new()).unwrap().is_rate_limited, "{log}");
+        }
     }
 
     #[test]
