@@ -27,6 +27,7 @@ macro_rules! subprograms {
                 #[unsafe(no_mangle)]
                 #[inline(never)]
                 extern "C" fn $parse(skb: *mut __sk_buff) -> i32 {
+                    clear_registers();
                     let mut p = Skb(skb, Some(Deferral::of::<$parsed>()));
                     let verdict = stages::$function(&mut p, &Maps);
                     if p.1.as_ref().is_some_and(|deferral| deferral.has_packet) { PARSED } else { encode(&mut p, verdict) }
@@ -87,6 +88,15 @@ subprograms! {
     }
     Undecided<V6>: evaluate_policy_v6, enforce_policy_v6 {
         PolicyDecideV6: parse_policy_v6 = policy_decide_v6,
+    }
+}
+
+/// VERIFIER: LLVM may copy the unused payload of an enum from a register that was never written, which the kernel rejects.
+#[inline(always)]
+fn clear_registers() {
+    // SAFETY: it writes only the registers that it declares.
+    unsafe {
+        core::arch::asm!("r6 = 0", "r7 = 0", "r8 = 0", "r9 = 0", out("r6") _, out("r7") _, out("r8") _, out("r9") _, options(nomem, nostack))
     }
 }
 
