@@ -27,11 +27,11 @@ use crate::{
 use remuda_abi::{
     addr::HAIRPIN_IP_BE,
     counter::{Counter, DropReason},
-    endpoint::Endpoint,
+    endpoint::{ENDPOINT_HOST, Endpoint},
     flow::{Conntrack, KEY_REPLY},
     frontend::FrontendKey,
     host::Host,
-    route::RouteKind,
+    route::{Route, RouteKind},
     tunnel::{Kind, TUNNEL_MARK},
 };
 
@@ -76,11 +76,12 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
         return Err(DropReason::IcmpForged.into());
     }
     let mut local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
-    let mut route = None;
+    // VERIFIER: no Option, whose empty case LLVM fills from registers that were never written. No entry has the kind 0.
+    let mut route = Route::default();
     if local.is_none() {
-        route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be);
+        route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be).unwrap_or_default();
     }
-    let mut is_vip = source_is_own && route.is_some_and(|r| matches!(r.kind(), RouteKind::Vip));
+    let mut is_vip = source_is_own && matches!(route.kind(), RouteKind::Vip);
     if is_vip {
         fragment::follow(t, from.vni, &mut flow)?;
         if icmp::is_echo(p, &flow) || flow.ip.is_later_fragment {
@@ -94,8 +95,9 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
     };
     if let Some(with) = with {
         if source_is_own {
-            // It is about a packet the sender got: nobody meddles with the flows of others.
-            if with.ip.src_be != flow.ip.src_be {
+            // An endpoint may report only a packet that was addressed to it. The host also routes for its containers.
+            let is_router = from.flags & ENDPOINT_HOST != 0 && local.is_some();
+            if with.ip.src_be != flow.ip.src_be && !is_router {
                 return Err(DropReason::IcmpForged.into());
             }
             icmp::floor(p, &flow)?;
@@ -117,7 +119,7 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
             icmp::rewrite(p, &mut flow, &with, &new)?;
             t.count(Counter::IcmpTranslated);
             local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
-            route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be);
+            route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be).unwrap_or_default();
             is_vip = false;
         }
     }
@@ -126,7 +128,7 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
     }
     // VERIFIER: no ports, so LLVM leaves out what translates them.
     flow.has_ports = false;
-    pipeline::forward(p, t, host, from, &mut flow, source_is_own, local, route)
+    pipeline::forward(p, t, host, from, &mut flow, source_is_own, local, (route.kind != 0).then_some(route))
 }
 
 /// A VIP that has a service answers.

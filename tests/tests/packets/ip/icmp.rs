@@ -297,3 +297,14 @@ fn what_is_about_nothing_here_is_the_kernels_or_the_containers() {
     }
     let _ = c1;
 }
+
+#[test]
+fn the_host_reports_packets_that_it_routes_but_only_to_its_own_containers() {
+    let mut d = Datapath::load();
+    for e in ERRORS {
+        let sent = error(HOST, C1, e, &tcp(C1, PORT, OUTSIDE, 80));
+        d.from(d.at.remuda0_peer, sent.clone()).packet(delivered(sent, C1)).counters([Counter::Delivered]);
+        let to_remote = error(HOST, ON_H2, e, &tcp(ON_H2, PORT, OUTSIDE, 80));
+        d.from(d.at.remuda0_peer, to_remote).dropped(DropReason::IcmpForged);
+    }
+}

@@ -270,3 +270,13 @@ fn what_is_about_nothing_here_is_the_kernels_or_the_containers() {
         d.from(c2, icmp6(inside(C2), inside(C1), message)).dropped(DropReason::Truncated);
     }
 }
+
+#[test]
+fn the_host_reports_packets_that_it_routes_but_only_to_its_own_containers() {
+    let mut d = Datapath::load();
+    for e in ERRORS {
+        let to = |ip| error(inside(HOST), inside(ip), e, &tcp6(inside(ip), PORT, OUTSIDE6, 80));
+        d.from(d.at.remuda0_peer, to(C1)).packet(delivered(to(C1), C1)).counters([Counter::Delivered]);
+        d.from(d.at.remuda0_peer, to(ON_H2)).dropped(DropReason::IcmpForged);
+    }
+}
