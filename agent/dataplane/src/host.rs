@@ -7,6 +7,7 @@ mod egress;
 pub(crate) mod endpoint;
 mod forwarding;
 pub(crate) mod full_mtu;
+mod gateway;
 mod host6;
 mod mss;
 pub(crate) mod namespaces;
@@ -217,6 +218,7 @@ fn put_maps(
         mtu_bytes: config.endpoint_mtu.into(),
     };
     kernel.maps.endpoints.insert(peer.index, Raw(endpoint), 0).attempt(what)?;
+    gateway::put_route(kernel.maps, config)?;
     host6::put_routes(kernel, config)?;
     let host = encode(kernel, config, hooks, device)?;
     kernel.maps.host.set(0, Raw(host), 0).attempt(what)?;
@@ -374,6 +376,9 @@ fn wiring_defect(kernel: &mut HostState, config: &HostConfig, device: u32) -> Re
     let neighbours = kernel.netlink.neighbours().attempt(|| "list neighbours")?;
     if neighbours.get(&NextHop { interface: device, address: GATEWAY }) != Some(&GATEWAY_MAC.bytes()) {
         return Ok(Some("the neighbour entry of remuda0's gateway is missing".into()));
+    }
+    if !gateway::has_route(kernel.maps, config) {
+        return Ok(Some("the eBPF programs lack the gateway's address".into()));
     }
     if kernel.record.may_lack_reserved_ports() {
         reserve(kernel, config)?;

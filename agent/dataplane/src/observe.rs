@@ -16,8 +16,7 @@ use crate::Kernel;
 use crate::bpf::entries::ip_of;
 use crate::bpf::maps::Raw;
 use crate::error::{Attempt, KernelError};
-use crate::host::defect;
-use crate::host::{endpoint, full_mtu};
+use crate::host::{GATEWAY, defect, endpoint, full_mtu};
 use crate::lb::rescues;
 use crate::netlink::Device;
 use crate::overlay::peers::as_route;
@@ -60,7 +59,8 @@ fn routes(kernel: &Kernel, vni: u32) -> BTreeMap<Ipv4Network, Route> {
         let network = Ipv4Network::new(ip_of({ key.data() }.0.ip_be), prefix.try_into().ok()?).ok()?;
         Some((network, as_route(value.0)?))
     });
-    readable.collect()
+    // The gateway's entry belongs to the host's configuration.
+    readable.filter(|(network, _)| *network != Ipv4Network::from(GATEWAY)).collect()
 }
 
 fn nodes(kernel: &Kernel) -> BTreeMap<u16, Node> {

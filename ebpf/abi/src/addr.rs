@@ -121,7 +121,7 @@ pub const fn endpoint_mac(ip_be: u32) -> Mac {
     Mac::new([0x02, 0x72, a, b, c, d])
 }
 
-/// Every endpoint's gateway; answers ARP with [`GATEWAY_MAC`] and nothing else.
+/// Every endpoint's gateway. It has [`GATEWAY_MAC`], and leads to the endpoint's host.
 pub const GATEWAY_OCTETS: [u8; 4] = [169, 254, 1, 1];
 pub const GATEWAY_IP_BE: u32 = ip_be(GATEWAY_OCTETS);
 /// Every endpoint's IPv6 gateway, `fe80::1`: a permanent neighbour with [`GATEWAY_MAC`].

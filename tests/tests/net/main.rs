@@ -24,6 +24,7 @@ mod port_range;
 mod ports;
 mod refuse;
 mod ring_growth;
+mod router;
 mod rules;
 mod runtime;
 mod tunnel6;

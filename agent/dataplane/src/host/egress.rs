@@ -9,7 +9,7 @@ use remuda_agent_model::action::HostConfig;
 use remuda_agent_model::devices::HOST_DEVICE;
 
 use super::host6::PREFIX6_BITS;
-use super::sources;
+use super::{gateway, sources};
 use crate::firewall::tables::{self, Tables};
 use crate::lb::nft;
 
@@ -44,7 +44,11 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
     };
     Tables {
         name: tables::name(host.node_id),
-        ipv4: chains("ip", &pools) + &nft::chains(host) + &sources::chain4(host) + &untracked(host.dns_ip),
+        ipv4: chains("ip", &pools)
+            + &nft::chains(host)
+            + &sources::chain4(host)
+            + &gateway::chain(host)
+            + &untracked(host.dns_ip),
         // The prefix contains the VIPs too.
         ipv6: host.prefix6.map(|prefix| {
             let (firewall, prefix) = (nft::firewall6(host, prefix), format!("{prefix}/{PREFIX6_BITS}"));

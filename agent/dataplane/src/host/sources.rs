@@ -65,19 +65,20 @@ fn chains(family: &str, own: &[IpAddr], blocks: &[String], overlay_ip: IpAddr, r
         chain(name, &hook, &format!("  oifname != {HOST_DEVICE:?} accept\n{rules}"))
     };
     let rules = own_rules(family, own, blocks, overlay_ip);
+    let exempt: Vec<IpAddr> = own.iter().copied().chain(overlay_ip.is_ipv4().then_some(GATEWAY.into())).collect();
     let mut deferred = String::new();
     if !blocks.is_empty() {
         deferred = format!("  meta l4proto tcp {family} daddr {} fib saddr type local accept\n", set(blocks));
     }
     nat("sources", -150, &format!("{deferred}{rules}{routed}"))
         + &nat("sources_last", 1000, &rules)
-        + &guards(family, own)
+        + &guards(family, &exempt)
 }
 
 /// Drops forwarded connections that have an address of the host as their source, because no ingress rule applies to it.
 ///
-/// The kernel does that only for local addresses, which the public address behind 1:1 NAT is not, and only before an
-/// administrator's rule has translated the source.
+/// The kernel does that only for local addresses, which the gateway and the public address behind 1:1 NAT are not, and
+/// only before an administrator's rule has translated the source.
 fn guards(family: &str, own: &[IpAddr]) -> String {
     if own.is_empty() {
         return String::new();

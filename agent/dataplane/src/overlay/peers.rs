@@ -78,7 +78,7 @@ pub(crate) fn remove_route(kernel: &mut OverlayState, prefix: Ipv4Network) -> Re
     gone(kernel.maps.routes4.remove(&key)).attempt(what)
 }
 
-fn route_key(vni: u32, prefix: Ipv4Network) -> lpm_trie::Key<Raw<RouteKey>> {
+pub(crate) fn route_key(vni: u32, prefix: Ipv4Network) -> lpm_trie::Key<Raw<RouteKey>> {
     let ip_be = be(prefix.network());
     lpm_trie::Key::new(route_prefix_len(prefix.prefix().into()), Raw(RouteKey { vni, ip_be }))
 }

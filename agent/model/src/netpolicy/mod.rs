@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use remuda_abi::addr::{DNS_IP_BE, HAIRPIN_IP_BE, ip_be};
+use remuda_abi::addr::{DNS_IP_BE, GATEWAY_IP_BE, HAIRPIN_IP_BE, ip_be};
 use remuda_abi::netpolicy::{
     IDENTITY_DNS, IDENTITY_HOST, IDENTITY_STRICT, Identity, TABLE_CLOSED, TABLE_ENTRIES_MAX, TABLE_FIRST, TABLE_OPEN,
 };
@@ -227,7 +227,7 @@ fn known_identities(rest: &Assignment) -> BTreeSet<u32> {
     rest.identities.iter().map(|identity| identity.id).chain(named).filter(|id| *id != 0).collect()
 }
 
-/// The endpoints of all hosts, the DNS server, and the address from which a container appears to reach itself.
+/// The endpoints of all hosts, the gateway, the DNS server, and the address from which a container appears to reach itself.
 fn infrastructure(rest: &Assignment, others: &OtherNodes) -> Vec<(u32, Identity)> {
     let flagged = |flags: u32| Identity { flags, ..Identity::default() };
     let of_host = |node: &Node| {
@@ -235,6 +235,6 @@ fn infrastructure(rest: &Assignment, others: &OtherNodes) -> Vec<(u32, Identity)
         Some((ip_be(overlay_address(node)?.octets()), restricted.unwrap_or(flagged(IDENTITY_HOST))))
     };
     let dns_ip_be = rest.fleet.as_ref().and_then(|fleet| parse_be(&fleet.dns_ip)).unwrap_or(DNS_IP_BE);
-    let fixed = [(HAIRPIN_IP_BE, flagged(IDENTITY_HOST)), (dns_ip_be, flagged(IDENTITY_DNS))];
-    rest.nodes.iter().filter_map(of_host).chain(fixed).collect()
+    let fixed = [(GATEWAY_IP_BE, IDENTITY_HOST), (HAIRPIN_IP_BE, IDENTITY_HOST), (dns_ip_be, IDENTITY_DNS)];
+    rest.nodes.iter().filter_map(of_host).chain(fixed.map(|(ip_be, flags)| (ip_be, flagged(flags)))).collect()
 }

@@ -1,12 +1,13 @@
-//! A host's own connections to its containers, when netfilter rules of other software replace their source.
+//! Connections between a host and its containers whose addresses netfilter translates.
 
 use std::net::{TcpListener, TcpStream};
 
 use anyhow::{Context, Result, ensure};
+use remuda_api::assignment::PolicyRule;
 use remuda_lab::netns;
 use remuda_tests::fleet::Fleet;
 
-use super::{APP, DB, LIMIT, SILENCE, Scene, carries, policies};
+use super::{APP, DB, LIMIT, SILENCE, Scene, allow, carries, policies};
 
 #[test]
 fn the_host_is_exempt_with_any_source_address_and_a_forwarded_client_with_the_same_is_not() -> Result<()> {
@@ -53,5 +54,21 @@ fn the_host_is_exempt_with_any_source_address_and_a_forwarded_client_with_the_sa
         );
         netns::output(&host, &["nft", "delete table ip theirs"])?;
     }
+    Ok(())
+}
+
+#[test]
+fn the_gateway_address_is_subject_to_the_same_rules_as_the_host() -> Result<()> {
+    let fleet = Fleet::up("gateway", 2)?;
+    let outside_ip = fleet.lab.state.client.ip.clone();
+    let mut scene = Scene { fleet, outside_ip };
+    let mut policies = policies(&[APP]);
+    // A rule for all outside addresses does not include the host.
+    policies[0].rules.push(PolicyRule { any_outside: true, ..allow("app/internet", 80) });
+    scene.assign(&policies)?;
+    let _listener = netns::inside(&scene.fleet.lab.netns("h1")?, || TcpListener::bind("0.0.0.0:80"))??;
+    let gateway = "169.254.1.1:80".parse()?;
+    netns::inside(&scene.fleet.netns("tool")?, || TcpStream::connect_timeout(&gateway, LIMIT))??;
+    ensure!(scene.connect("app", "169.254.1.1:80")?.is_none(), "a restricted container reaches the host");
     Ok(())
 }
