@@ -13,6 +13,7 @@ mod mss;
 pub(crate) mod namespaces;
 pub(crate) mod offloads;
 mod protection;
+mod routes;
 mod sources;
 pub(crate) mod state;
 mod tunnel_port;
@@ -187,7 +188,7 @@ fn route(netlink: &mut Netlink, device: u32, config: &HostConfig) -> std::io::Re
             netlink.delete_route(route)?;
         }
     }
-    wanted.into_iter().try_for_each(|pool| netlink.add_route(pool, GATEWAY, device, Some(config.overlay_ip), None))
+    wanted.into_iter().try_for_each(|pool| netlink.add_route(pool, GATEWAY, device, Some(config.overlay_ip)))
 }
 
 /// Everything that is routed through `remuda0`: the pools, and the relay address of published ports.

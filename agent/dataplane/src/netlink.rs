@@ -24,7 +24,7 @@ use netlink_packet_route::link::{
 use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourExtFlags, NeighbourMessage, NeighbourState,
 };
-use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol};
+use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::packet_core::{
     NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
@@ -142,14 +142,12 @@ impl Netlink {
     }
 
     /// A route to `destination`/`prefix` through `gateway` on a device, without asking whether the gateway is there.
-    /// `mss`: what TCP advertises by it, instead of what the MTU allows.
     pub(crate) fn add_route(
         &mut self,
         destination: (Ipv4Addr, u8),
         gateway: Ipv4Addr,
         interface: u32,
         source: Option<Ipv4Addr>,
-        mss: Option<u32>,
     ) -> io::Result<()> {
         let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
             .destination_prefix(destination.0, destination.1)
@@ -160,9 +158,7 @@ impl Netlink {
         if let Some(source) = source {
             route = route.pref_source(source);
         }
-        let mut route = route.build();
-        route.attributes.extend(mss.map(|mss| RouteAttribute::Metrics(vec![RouteMetric::Advmss(mss)])));
-        self.order(RouteNetlinkMessage::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE)
+        self.order(RouteNetlinkMessage::NewRoute(route.build()), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     pub(crate) fn delete_route(&mut self, route: RouteMessage) -> io::Result<()> {

@@ -9,7 +9,7 @@ use remuda_agent::action::FrontendKey;
 use remuda_lab::{netns, wait_for};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
-use crate::pair::{Pair, address, backend_id, frontend};
+use crate::pair::{Pair, VIP, address, address6, backend_id, frontend};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -26,7 +26,8 @@ fn the_host_routes_for_its_containers_as_a_bridge_does() -> Result<()> {
         Mirror::start(&pair.container(2, 1), "neighbour", "[::]:80".parse()?)?,
     ];
     errors_reach_the_container(&pair)?;
-    the_gateway_is_the_host(&pair)
+    the_gateway_is_the_host(&pair)?;
+    a_vpn_client_keeps_its_neighbours(&pair)
 }
 
 fn errors_reach_the_container(pair: &Pair) -> Result<()> {
@@ -56,5 +57,20 @@ fn the_gateway_is_the_host(pair: &Pair) -> Result<()> {
     let api: SocketAddr = "169.254.1.1:8443".parse()?;
     let result = netns::inside(&container, || TcpStream::connect_timeout(&api, Duration::from_millis(300)))?;
     assert_eq!(result.unwrap_err().kind(), ErrorKind::TimedOut);
+    Ok(())
+}
+
+fn a_vpn_client_keeps_its_neighbours(pair: &Pair) -> Result<()> {
+    let container = pair.container(1, 1);
+    // The client first keeps a route to its server, and then takes all other traffic.
+    run(&container, "ip route add 192.0.2.100 via 169.254.1.1; ip link add vpn up type veth; ip link set veth0 up")?;
+    run(&container, "for half in 0.0.0.0/1 128.0.0.0/1 ::/1 8000::/1; do ip route add $half dev vpn; done")?;
+    for ip in [address(2, 1).into(), address6(2, 1).into()] {
+        let to = SocketAddr::new(ip, 80).to_string();
+        wait_for(&format!("{to} answers"), LIMIT, || ask_tcp(&container, &to).map(Some))?;
+    }
+    for ip in [VIP, "169.254.169.250", "169.254.1.1"] {
+        run(&container, &format!("ping -c 1 -W 60 {ip}"))?;
+    }
     Ok(())
 }

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use ipnetwork::IpNetwork;
 use netlink_packet_route::link::{InfoData, InfoVeth, LinkAttribute};
 use remuda_abi::addr::{GATEWAY_MAC, endpoint_mac};
 use remuda_abi::endpoint::{
@@ -13,12 +12,12 @@ use remuda_abi::endpoint::{
 };
 use remuda_abi::names::program;
 use remuda_abi::socket::SocketEndpoint;
-use remuda_agent_model::action::Plug;
+use remuda_agent_model::action::{HostConfig, Plug};
 use rtnetlink::{LinkUnspec, LinkVeth};
 
 use super::host6::GATEWAY6;
 use super::state::HostState;
-use super::{GATEWAY, full_mtu, mss, raise, socket_endpoint, with_ipv6, without_ipv6};
+use super::{GATEWAY, full_mtu, raise, routes, socket_endpoint, with_ipv6, without_ipv6};
 use crate::bpf::entries::{be, gone};
 use crate::bpf::maps::Raw;
 use crate::conntrack::flows;
@@ -80,8 +79,8 @@ fn wire(kernel: &mut HostState, plug: &Plug, netns: &Path) -> Result<(), KernelE
     let what = || format!("connect {} to {}", plug.name, netns.display());
     let config = kernel.record.host.clone().ok_or(KernelError::HostNotSet)?;
     let device = pair(kernel.netlink, plug, netns)?;
-    let (owned, full_size) = (plug.clone(), full_mtu::destinations(&config, plug));
-    let cookie = inside(netns, move || configure_inside(&owned, &full_size)).attempt(what)?;
+    let owned = (plug.clone(), config.clone());
+    let cookie = inside(netns, move || configure_inside(&owned.0, &owned.1)).attempt(what)?;
 
     let key = LocalKey { vni: config.vni, ip_be: be(plug.ip) };
     let mac = endpoint_mac(key.ip_be);
@@ -155,8 +154,8 @@ fn clear_inside(netns: &Path) -> io::Result<()> {
 }
 
 /// Addresses, routes and the gateway inside; returns the namespace's cookie.
-fn configure_inside(plug: &Plug, full_size: &[IpNetwork]) -> io::Result<u64> {
-    let Plug { ip, ip6, mtu, .. } = *plug;
+fn configure_inside(plug: &Plug, config: &HostConfig) -> io::Result<u64> {
+    let Plug { ip, ip6, .. } = *plug;
     let mut netlink = Netlink::open()?;
     if ip6.is_some() {
         with_ipv6(INSIDE)
@@ -177,11 +176,12 @@ fn configure_inside(plug: &Plug, full_size: &[IpNetwork]) -> io::Result<u64> {
     }
     netlink.add_address(device.index, ip)?;
     netlink.add_permanent_neighbour(device.index, GATEWAY, GATEWAY_MAC.bytes())?;
-    netlink.add_route((Ipv4Addr::UNSPECIFIED, 0), GATEWAY, device.index, None, mss::advertised(mtu))?;
     if let Some(ip6) = ip6 {
         configure_inside6(&mut netlink, device.index, ip6)?;
     }
-    full_mtu::route(&mut netlink, device.index, mtu, full_size)?;
+    routes::write(&mut netlink, device.index, plug, config)?;
+    let full_size = if plug.has_full_mtu { routes::pools(config, plug) } else { Vec::new() };
+    full_mtu::route(&mut netlink, device.index, &full_size)?;
     netns_cookie()
 }
 
@@ -196,8 +196,7 @@ fn configure_inside6(netlink: &mut Netlink, device: u32, ip: Ipv6Addr) -> io::Re
         }
     }
     netlink.add_address6(device, ip)?;
-    netlink.add_permanent_neighbour6(device, GATEWAY6, GATEWAY_MAC.bytes())?;
-    netlink.add_route6((Ipv6Addr::UNSPECIFIED, 0), GATEWAY6, device, None)
+    netlink.add_permanent_neighbour6(device, GATEWAY6, GATEWAY_MAC.bytes())
 }
 
 fn take_out(kernel: &mut HostState, id: u32, ip: Ipv4Addr) -> Result<(), KernelError> {

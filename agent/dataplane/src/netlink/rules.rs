@@ -1,10 +1,10 @@
-//! Policy routing for both address families: rules, and the default routes of their tables.
+//! Policy routing for both address families: rules, and the routes of their tables.
 
 use std::io;
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
-use netlink_packet_route::route::{RouteAttribute, RouteMetric, RouteProtocol};
+use netlink_packet_route::route::{RouteAttribute, RouteMetric, RouteProtocol, RouteScope};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use netlink_packet_route::{AddressFamily, IpProtocol, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
@@ -19,10 +19,12 @@ const PRIORITY: u32 = 32_765;
 /// More rules than a fleet has pools.
 const RULES_MAX: usize = 1024;
 
-/// A default route through a gateway that is taken to be on the link.
+/// A route in any table.
 #[derive(Clone, Copy)]
-pub(crate) struct DefaultRoute {
-    pub(crate) gateway: IpAddr,
+pub(crate) struct TableRoute {
+    pub(crate) destination: IpNetwork,
+    /// It is taken to be on the link. Without one, the destination is.
+    pub(crate) gateway: Option<IpAddr>,
     pub(crate) interface: u32,
     pub(crate) table: u8,
     /// In bytes, if it is less than the interface's.
@@ -32,13 +34,16 @@ pub(crate) struct DefaultRoute {
 }
 
 impl Netlink {
-    /// Adds the route, or replaces the default route of its table.
-    pub(crate) fn add_default_route(&mut self, route: DefaultRoute) -> io::Result<()> {
-        let any: IpAddr = if route.gateway.is_ipv4() { [0_u8; 4].into() } else { [0_u8; 16].into() };
-        let builder = RouteMessageBuilder::<IpAddr>::new().destination_prefix(any, 0);
-        let builder = builder.and_then(|builder| builder.gateway(route.gateway)).map_err(io::Error::other)?;
-        let builder = builder.output_interface(route.interface).table_id(route.table.into());
-        let mut message = builder.protocol(RouteProtocol::from(ROUTE_PROTOCOL)).onlink().build();
+    /// Adds the route, or replaces the one to the same destination in its table.
+    pub(crate) fn add_table_route(&mut self, route: TableRoute) -> io::Result<()> {
+        let (network, prefix) = (route.destination.network(), route.destination.prefix());
+        let builder = RouteMessageBuilder::<IpAddr>::new().destination_prefix(network, prefix);
+        let builder = builder.and_then(|builder| match route.gateway {
+            Some(gateway) => Ok(builder.gateway(gateway)?.onlink()),
+            None => Ok(builder.scope(RouteScope::Link)),
+        });
+        let builder = builder.map_err(io::Error::other)?.output_interface(route.interface).table_id(route.table.into());
+        let mut message = builder.protocol(RouteProtocol::from(ROUTE_PROTOCOL)).build();
         let metrics: Vec<_> =
             route.mtu.map(RouteMetric::Mtu).into_iter().chain(route.mss.map(RouteMetric::Advmss)).collect();
         if !metrics.is_empty() {

@@ -42,8 +42,8 @@ pub fn measure(report: &mut Report) -> Result<()> {
     fs::write(scratch.0.join("query.sql"), QUERY)?;
     let (mut paths, mut servers) = (Vec::new(), Vec::new());
     for (pair, (name, mss)) in pairs.containers.chunks(2).zip(SETTINGS) {
-        for container in pair {
-            let route = format!("ip route change default via 169.254.1.1 dev eth0 onlink advmss {mss}");
+        for (container, peer) in pair.iter().zip(pair.iter().rev()) {
+            let route = format!("ip route add {}/32 via 169.254.1.1 advmss {mss}", peer.ip);
             netns::output(&container.netns, &["sh", "-c", &route])?;
         }
         servers.push(serve(&pair[1], &scratch)?);
