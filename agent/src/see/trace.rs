@@ -111,8 +111,10 @@ fn ejections(scene: &Scene, tuple: &Tuple) -> impl Iterator<Item = Step> + use<>
     notes.into_iter().map(|says| Step { says, map: None, entry: None })
 }
 
-fn at_uplink(scene: &Scene, bytes: Vec<u8>) -> Result<Vec<Hop>, String> {
+fn at_uplink(scene: &Scene, mut bytes: Vec<u8>) -> Result<Vec<Hop>, String> {
     let uplink = uplink(scene)?;
+    // XDP serves only frames for the uplink's own MAC address.
+    bytes.iter_mut().zip(&uplink.mac).take(6).for_each(|(to, from)| *to = *from);
     let mut hops = Vec::new();
     if scene.maps.has_xdp(&uplink) {
         let hop = early::through(scene, &bytes, &uplink)?;

@@ -40,6 +40,7 @@ const AF_INET6: u8 = 10;
 pub const DECAP_L3_IPV6: u64 = 1 << 8;
 const VLAN_ID_MASK: u32 = 0x0fff;
 const PACKET_HOST: u32 = 0;
+const PACKET_OTHERHOST: u32 = 3;
 /// Where the IPv4 header checksum is.
 const L3_CHECK: u32 = 14 + 10;
 /// An Ethernet header of 14 bytes is pushed along (BPF_F_ADJ_ROOM_ENCAP_L2(14)).
@@ -187,6 +188,12 @@ impl Hook for Skb {
     fn has_vlan_id(&self) -> bool {
         // SAFETY: as in data().
         self.is_tagged() && unsafe { (*self.0).vlan_tci } & VLAN_ID_MASK != 0
+    }
+    /// The frame of a test run has arrived at no interface, so its address does not matter.
+    #[inline(always)]
+    fn is_for_other_host(&self) -> bool {
+        // SAFETY: as in data().
+        unsafe { (*self.0).pkt_type == PACKET_OTHERHOST && (*self.0).ingress_ifindex != 0 }
     }
     #[inline(always)]
     fn ethernet_room(&mut self) -> Result<(), DropReason> {

@@ -31,6 +31,11 @@ pub trait Hook: Bytes {
     fn is_tagged(&self) -> bool;
     /// Belongs to a VLAN. A priority tag (VLAN id 0) does not count.
     fn has_vlan_id(&self) -> bool;
+    /// Arrived with the unicast MAC address of another interface.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn is_for_other_host(&self) -> bool {
+        false
+    }
     fn mark(&self) -> u32;
     fn set_mark(&mut self, mark: u32);
     /// What an earlier program of this packet's way said of it.

@@ -34,8 +34,8 @@ use remuda_abi::{
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
     let host = t.host().ok_or(Stop::Pass)?;
-    // The kernel hands the frame to its VLAN interface, which has its own hook.
-    if p.has_vlan_id() {
+    // The kernel discards the frame, or hands it to a VLAN or macvlan interface, which has its own hook.
+    if p.has_vlan_id() || p.is_for_other_host() {
         return Err(Stop::Pass);
     }
     p.pull(V4::HEADERS_BYTES);

@@ -310,6 +310,10 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
     if ifindex != p.ifindex() && way.flags & NEXT_HOP_REDIRECT == 0 {
         return no_way(t);
     }
+    // XDP has no packet type, but the next hop has the interface's own address. tc ignores a frame for another.
+    if ifindex == p.ifindex() && !p.at::<Eth>(0).ok()?.dst.get().same(way.src) {
+        return None;
+    }
     if !p.grow() {
         return None;
     }

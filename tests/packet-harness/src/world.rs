@@ -144,7 +144,8 @@ fn ways(m: &mut Model, i: &Interfaces) {
         let way = NextHop {
             ifindex,
             dst: Mac::new([2, 0, 0, 0, 1, node_id as u8]),
-            src: Mac::new([2, 0, 0, 0, 0, 1]),
+            // The default destination of a test's frames.
+            src: GATEWAY_MAC,
             lease_until_tick: m.lease_tick + LEASE_TICKS,
             node_id,
             flags,

@@ -27,7 +27,7 @@ fn pushed(sent: &Frame) -> Tunnel {
         label: Label::new(Kind::Ingress, ON_H2_ID),
         source_port: source_port(sent.src, sent.ports.0, sent.dst, sent.ports.1),
         outer_dst_mac: [2, 0, 0, 0, 1, 2],
-        outer_src_mac: [2, 0, 0, 0, 0, 1],
+        outer_src_mac: GATEWAY_MAC.bytes(),
         ..tunnel(H1, H2, Kind::Ingress, sent.ip())
     }
 }
@@ -331,4 +331,10 @@ pub fn from_client(r: &mut Random) -> Vec<u8> {
     p.ports = (r.below(65_536) as u16, r.pick(&PORTS));
     let p = p.bytes();
     if r.below(3) == 0 { mutate(r, p) } else { p }
+}
+
+#[test]
+fn a_frame_for_another_mac_address_is_left_to_tc() {
+    let mut d = Datapath::load();
+    d.meets_xdp(client(H1, AT_H2).destination_mac(Mac::new([2, 0, 0, 0, 9, 9]))).left_to_tc();
 }

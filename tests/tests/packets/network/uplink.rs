@@ -1,7 +1,8 @@
 //! What comes and goes by the uplink beside tunnel packets.
 
 use crate::{datapath::*, frame::*, world::*};
-use remuda_abi::{addr::*, counter::DropReason, tunnel::TUNNEL_MARK};
+use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
+use remuda_abi::{addr::*, counter::DropReason, names::program, tunnel::TUNNEL_MARK};
 
 #[test]
 fn what_is_not_ours_is_left_to_the_next_program() {
@@ -72,4 +73,19 @@ fn only_we_send_to_a_peers_tunnel_port() {
     d.leaves(0, udp(H1, 50_000, STRANGER, TUNNEL_PORT)).passed();
     d.leaves(0, udp(H1, 50_000, H2, 53)).passed();
     d.leaves(0, tcp(H1, 50_000, H2, TUNNEL_PORT)).passed();
+}
+
+#[test]
+fn a_frame_for_another_mac_address_is_not_served() {
+    let d = Datapath::load();
+    let own = Mac::new([2, 0, 0, 0, 7, 7]);
+    crate::scratch::ip_batch("link set u0 address 02:00:00:00:07:07\n").unwrap();
+    // `struct __sk_buff` up to `ingress_ifindex` and `ifindex`.
+    let context = [&[0; 36][..], &d.at.uplink.to_ne_bytes(), &d.at.uplink.to_ne_bytes()].concat();
+    let program: &SchedClassifier = d.ebpf.program(program::UPLINK_INGRESS).unwrap().try_into().unwrap();
+    for (mac, code) in [(own, REDIRECTED), (Mac::new([2, 0, 0, 0, 9, 9]), NEXT)] {
+        let frame = udp(OUTSIDE, 1, H1, AT_C1).destination_mac(mac).bytes();
+        let options = TestRunOptions { data_in: Some(&frame), ctx_in: Some(&context), ..TestRunOptions::new() };
+        assert_eq!(program.test_run(options).unwrap().return_value as i32, code);
+    }
 }

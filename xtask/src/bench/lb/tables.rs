@@ -88,11 +88,14 @@ pub fn bench(flows: u32, is_syn: bool, features: &[Feature]) -> Value {
     Value { frame, flows, pad: 0 }
 }
 
+const OWN_MAC: [u8; 6] = [2, 0, 0, 0, 0xff, 1];
+
 /// 64 bytes: 14 of Ethernet, 20 of IPv4, 20 of TCP (or 8 of UDP), payload. Nobody looks at the checksums.
 fn frame(is_syn: bool, features: &[Feature]) -> [u8; FRAME_BYTES] {
     let has = |feature| features.contains(&feature);
     let mut frame = [0; FRAME_BYTES];
     let mut put = |at: usize, bytes: &[u8]| frame[at..at + bytes.len()].copy_from_slice(bytes);
+    put(0, &OWN_MAC);
     put(12, &[0x08, 0x00, 0x45, 0]);
     put(16, &((FRAME_BYTES - 14) as u16).to_be_bytes());
     put(22, &[64, if has(Feature::Udp) { PROTO_UDP } else { PROTO_TCP }]);
@@ -271,7 +274,7 @@ fn next_hop(node_id: u16, is_other: bool) -> NextHop {
     NextHop {
         ifindex,
         dst: Mac::new([2, 0, 0, 0, high, low]),
-        src: Mac::new([2, 0, 0, 0, 0xff, 1]),
+        src: Mac::new(OWN_MAC),
         // Half of all there is, which no machine's clock has come near.
         lease_until_tick: i32::MAX as u32,
         node_id,
