@@ -246,6 +246,8 @@ numbered! {
         ClearText = 56, "clear_text";
         /// The packet is for another host and must be encrypted, but this host has no working WireGuard device.
         NoEncryption = 57, "no_encryption";
+        /// A router marked the tunnel packet as congested, and the inner packet does not use ECN (RFC 6040).
+        TunnelCongestion = 58, "tunnel_congestion";
 
         /// A backend sent a reply from a published port, but the flow has no conntrack entry. The client's next packet
         /// or keepalive restores the entry.

@@ -3,7 +3,7 @@
 use crate::{
     conntrack::client::Ingress,
     lb,
-    overlay::{route, tunnel6},
+    overlay::{ecn, route, tunnel6},
     packet::{
         hook::{Hook, NextHop},
         parse::{self, Flow},
@@ -116,11 +116,12 @@ pub fn send_on<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
-    let check = checksum::ipv4_header(ipv4_words(len, host.node_underlay_ip_be, o.dst_underlay_ip_be));
+pub(crate) fn write<W: Width>(packet: &mut Encapsulated, host: &Host, o: &Outer, len: u16) {
+    let (class, h) = (ecn::class(W::ETHER_TYPE, &packet.inner_start), &mut packet.head);
+    let check = checksum::ipv4_header(ipv4_words(class, len, host.node_underlay_ip_be, o.dst_underlay_ip_be));
     h.eth.kind.set(ETH_IPV4);
     h.ip.version_ihl = 0x45;
-    h.ip.tos = 0;
+    h.ip.tos = class;
     h.ip.len.set(len);
     h.ip.id.set(0);
     h.ip.frag.set(DONT_FRAGMENT as u16);
@@ -143,8 +144,8 @@ pub(crate) fn write<W: Width>(h: &mut Head, host: &Host, o: &Outer, len: u16) {
 
 /// An outer IPv4 header as it lies in the packet.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub(crate) fn ipv4_header(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
-    let words = ipv4_words(len, src_be, dst_be);
+pub(crate) fn ipv4_header(class: u8, len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
+    let words = ipv4_words(class, len, src_be, dst_be);
     let [first, second, third, ..] = words;
     let check = u32::from(u16::from_be(checksum::ipv4_header(words)));
     [first, second, third | check.to_be(), src_be, dst_be]
@@ -152,9 +153,15 @@ pub(crate) fn ipv4_header(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
 
 /// The same without its checksum.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn ipv4_words(len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
+fn ipv4_words(class: u8, len: u16, src_be: u32, dst_be: u32) -> [u32; 5] {
     // ORDER: addresses are network order already; constants and lengths are turned here.
-    [(0x4500_0000 | u32::from(len)).to_be(), DONT_FRAGMENT.to_be(), TTL_64_UDP.to_be(), src_be, dst_be]
+    [
+        (0x4500_0000 | u32::from(class) << 16 | u32::from(len)).to_be(),
+        DONT_FRAGMENT.to_be(),
+        TTL_64_UDP.to_be(),
+        src_be,
+        dst_be,
+    ]
 }
 /// Identification 0, DF set: the outer packet is never fragmented.
 const DONT_FRAGMENT: u32 = 0x4000;

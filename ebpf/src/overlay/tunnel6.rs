@@ -4,9 +4,9 @@
 //! [`receive`] restores it before anything else reads the packet, so all checks and kinds are the same in both families.
 
 use crate::{
-    overlay::tunnel,
+    overlay::{ecn, tunnel},
     packet::{
-        ETH_BYTES, ETH_IPV6, Eth, Ipv4, Ipv6, Packet, Udp,
+        Be16, ETH_BYTES, ETH_IPV6, Eth, Ipv4, Ipv6, Packet, Udp,
         hook::Hook,
         ipv6::V6,
         parse::{self, Flow},
@@ -46,12 +46,14 @@ pub(crate) fn send<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, Stop
         p.widen_outer()?;
     }
     // BOUNDS: widen_outer() moved the head; these views are fresh.
-    let peer = t.peer6(p.at::<Ipv4>(ETH_BYTES + IPV6_EXTRA_BYTES)?.dst.raw()).ok_or(DropReason::NoNextHop)?;
+    let old = p.at::<Ipv4>(ETH_BYTES + IPV6_EXTRA_BYTES)?;
+    let class = u32::from(old.tos);
+    let peer = t.peer6(old.dst.raw()).ok_or(DropReason::NoNextHop)?;
     let udp = p.at::<Udp>(UDP_AT)?;
     let (udp_bytes, source_port) = (udp.len.get(), udp.src.get());
     let ip = p.at_mut::<Ipv6>(ETH_BYTES)?;
     // The flow label repeats the source port, for routers that do not read ports (RFC 6438).
-    ip.version_class_flow.set(6 << 28 | u32::from(source_port));
+    ip.version_class_flow.set(6 << 28 | class << ecn::CLASS6_SHIFT | u32::from(source_port));
     ip.len.set(udp_bytes);
     ip.next = PROTO_UDP;
     ip.hops = HOP_LIMIT;
@@ -75,7 +77,8 @@ pub(crate) fn receive<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
         return Err(DropReason::TunnelBadHeader.into());
     }
     let len_bytes = outer.ip.len_bytes - IPV6_EXTRA_BYTES;
-    p.narrow_outer(&tunnel::ipv4_header(len_bytes, sender_be, host.node_underlay_ip_be))?;
+    let class = ecn::class(ETH_IPV6, p.at::<Be16>(ETH_BYTES)?);
+    p.narrow_outer(&tunnel::ipv4_header(class, len_bytes, sender_be, host.node_underlay_ip_be))?;
     Ok(Verdict::Stage(Stage::UplinkIngress))
 }
 

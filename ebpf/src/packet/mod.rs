@@ -356,8 +356,16 @@ pub struct Head {
     pub vxlan: Vxlan,
     pub inner: Eth,
 }
+/// The same with the two bytes of the inner header that have its traffic class, so that one check proves both.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(crate) struct Encapsulated {
+    pub(crate) head: Head,
+    pub(crate) inner_start: Be16,
+}
 wire!(
     u8 = 1,
+    Encapsulated = 66,
     Be16 = 2,
     Be32 = 4,
     Eth = 14,

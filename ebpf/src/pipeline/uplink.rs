@@ -4,7 +4,7 @@ use crate::{
     conntrack::{self, client::Sockets, fragment},
     lb,
     overlay::{
-        native, route,
+        ecn, native, route,
         tunnel::{self, Arrived},
         tunnel6,
     },
@@ -52,6 +52,8 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
         if tunnel::is_forbidden_on(host, p.ifindex()) {
             return Err(DropReason::ClearText.into());
         }
+        // Every tunnel packet passes here first, whichever stage decapsulates it.
+        ecn::decapsulate(p)?;
         return from_tunnel(p, t, host, &flow);
     }
     if is_hosts_own(t, host, &flow) {

@@ -325,9 +325,9 @@ fn push<W: Width, H: Express, T: TablesOf<W> + Ways>(
         entropy,
     };
     // BOUNDS: grow() moved the head; this view is fresh.
-    let h = p.at_mut::<Head>(0).ok()?;
-    h.eth.dst.set(way.dst);
-    h.eth.src.set(way.src);
+    let h = p.at_mut::<Encapsulated>(0).ok()?;
+    h.head.eth.dst.set(way.dst);
+    h.head.eth.src.set(way.src);
     tunnel::write::<W>(h, host, &outer, len as u16);
     t.traffic(traffic, u32::from(o.len_bytes));
     t.count(Counter::XdpPushed);

@@ -2,6 +2,7 @@
 
 mod api_port;
 pub mod arp;
+mod ecn;
 mod l3;
 mod link_local;
 mod native_routing;

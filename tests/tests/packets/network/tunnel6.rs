@@ -13,7 +13,7 @@ use remuda_abi::{
 const POPPED: [Counter; 2] = [Counter::Popped, Counter::Delivered];
 
 /// H2 has an IPv6 tunnel address, and H3 is an IPv4 host.
-fn set_peer(d: &mut Datapath, send: u32) {
+pub(super) fn set_peer(d: &mut Datapath, send: u32) {
     d.model.host.flags |= HOST_TUNNEL6;
     d.model.host.tunnel_ip6_be = Ip6::new(H1_6);
     d.model.peers6.insert(ip_be(H2), Peer6 { ip_be: Ip6::new(H2_6), send });
@@ -22,7 +22,7 @@ fn set_peer(d: &mut Datapath, send: u32) {
 }
 
 /// The tunnel packet `frame` with an outer IPv6 header (RFC 7348, section 5).
-fn over_ipv6(frame: &[u8], src: Addr, dst: Addr) -> Vec<u8> {
+pub(super) fn over_ipv6(frame: &[u8], src: Addr, dst: Addr) -> Vec<u8> {
     let udp = &frame[34..];
     let (flow_label, len) = (&udp[..2], &udp[4..6]);
     [&frame[..12], &[0x86, 0xdd, 0x60, 0], flow_label, len, &[17, 64], &src, &dst, udp].concat()
