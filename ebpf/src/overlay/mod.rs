@@ -3,6 +3,7 @@
 pub mod arp;
 pub(crate) mod delivery;
 pub(crate) mod ecn;
+pub(crate) mod mss;
 pub(crate) mod native;
 pub mod nd;
 pub mod route;

@@ -15,7 +15,7 @@ use crate::{
     netpolicy::handoff,
     overlay::{
         delivery::to_endpoint,
-        route,
+        mss, route,
         tunnel::{self, Arrived, Outer},
     },
     packet::{
@@ -179,7 +179,7 @@ impl<W: Width, T: TablesOf<W>> Parsed<T> for Arrival<W> {
                 W::pop_room(p)?;
                 t.count(Counter::Popped);
             }
-            return serve(p, t, &mut Flow { ..self.lookup.flow }, &served.to);
+            return serve(p, t, host, &mut Flow { ..self.lookup.flow }, &served.to);
         }
         let mut outer = Outer { ..self.outer };
         if self.is_tunnelled {
@@ -311,12 +311,19 @@ fn hand_to(outer: &mut Outer, host: &Host, next: &Next) {
 
 /// To the backend on this host: rewritten, delivered. A process of the host itself gets it up the stack.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn serve<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T, flow: &mut Flow<W>, to: &To<W>) -> Result<Verdict, Stop> {
+fn serve<W: Width, H: Hook, T: TablesOf<W>>(
+    p: &mut H,
+    t: &T,
+    host: &Host,
+    flow: &mut Flow<W>,
+    to: &To<W>,
+) -> Result<Verdict, Stop> {
     let new =
         Tuple { src_be: flow.ip.src_be, dst_be: to.ip_be, src_port_be: to.client_port_be, dst_port_be: to.port_be };
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::PublishedLocal);
     if to.local.ifindex == 0 {
+        mss::clamp(p, host, flow)?;
         outside::mark::<W, H, T>(p, t, to.ip_be);
         return Ok(Verdict::Next);
     }

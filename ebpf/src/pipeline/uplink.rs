@@ -4,7 +4,7 @@ use crate::{
     conntrack::{self, client::Sockets, fragment},
     lb,
     overlay::{
-        ecn, native, route,
+        ecn, mss, native, route,
         tunnel::{self, Arrived},
         tunnel6,
     },
@@ -340,6 +340,7 @@ pub(crate) fn from_host_backend<W: Width, H: Hook, T: TablesOf<W>>(
     let key = conntrack::key_of(host.vni, flow, KEY_REPLY);
     let entry = Addresses::<W>::conntrack(t, &key).ok_or(Stop::Pass)?;
     undo(p, t, host, flow, &entry)?;
+    mss::clamp(p, host, flow)?;
     if goes_by_ingress::<W>(host, &entry) {
         return push_reply(p, t, host, flow, &entry);
     }

@@ -5,6 +5,7 @@ mod fragment6;
 mod icmp;
 mod icmp6;
 mod ipv6;
+mod mss;
 mod options;
 mod refuse;
 mod refuse6;
