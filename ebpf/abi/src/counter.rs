@@ -119,7 +119,7 @@ numbered! {
         NdAnswered = 47, "nd_answered";
         /// Non-first fragments that were translated like the first fragment of their datagram.
         FragmentsFollowed = 34, "fragments_followed";
-        /// IPv4 fragments that were split because they did not fit the tunnel.
+        /// IPv4 fragments and datagrams that were split because they did not fit the tunnel.
         FragmentsSplit = 40, "fragments_split";
         /// SYNs from containers and outside clients that the agent kept while their service slept, and then delivered.
         SynsReplayed = 41, "syns_replayed";

@@ -74,6 +74,8 @@ macro_rules! stage_table {
             ReceiveOverV6 = 34, receive_over_v6, RECEIVE_OVER_V6, [];
             /// As [`Stage::UplinkGuarded`], for IPv6.
             UplinkGuardedV6 = 35, uplink_guarded_v6, UPLINK_GUARDED_V6, [V6];
+            /// An IPv4 packet that does not fit the tunnel: it is fragmented or rejected.
+            Oversized = 36, oversized, OVERSIZED, [DROPS];
         }
     };
 }

@@ -287,6 +287,22 @@ impl Hook for Skb {
         done(unsafe { bpf_skb_adjust_room(self.0, -i32::from(bytes), BPF_ADJ_ROOM_NET, 0) })
             .map_err(|_| DropReason::PopFailed)
     }
+    /// No helper does this, but the kernel does if more bytes are removed than precede the transport header
+    /// (`skb_postpull_rcsum`). They are then put back.
+    #[inline(always)]
+    fn cancel_checksum_offload(&mut self) -> Result<(), DropReason> {
+        const TRANSPORT_AT: u32 = 14 + 20;
+        const BYTES: u16 = 40;
+        let mut kept = core::mem::MaybeUninit::<[u8; BYTES as usize]>::uninit();
+        let (kept, flags) = (kept.as_mut_ptr().cast(), u64::from(BPF_F_RECOMPUTE_CSUM));
+        // SAFETY: a live context, and room for so many bytes.
+        done(unsafe { bpf_skb_load_bytes(self.0.cast(), TRANSPORT_AT, kept, BYTES.into()) })?;
+        self.remove_payload(BYTES)?;
+        // SAFETY: a live context; no pointers besides.
+        done(unsafe { bpf_skb_adjust_room(self.0, BYTES.into(), BPF_ADJ_ROOM_NET, 0) })?;
+        // SAFETY: a live context; the bytes were written above.
+        done(unsafe { bpf_skb_store_bytes(self.0, TRANSPORT_AT, kept, BYTES.into(), flags) })
+    }
     #[inline(always)]
     fn pull(&mut self, bytes: u32) {
         let bytes = if bytes < self.len() { bytes } else { self.len() };

@@ -97,6 +97,11 @@ pub trait Hook: Bytes {
     fn remove_payload(&mut self, _bytes: u16) -> Result<(), DropReason> {
         Err(DropReason::PopFailed)
     }
+    /// Keeps the kernel and devices from finishing the transport checksum of an IPv4 packet without options.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn cancel_checksum_offload(&mut self) -> Result<(), DropReason> {
+        Ok(())
+    }
     /// Tells the IPv4 header checksum that a word it covers changes.
     fn fix_l3(&mut self, old_be: u32, new_be: u32) -> Result<(), DropReason>;
     /// Tells the transport checksum at `off` that something it covers changes.

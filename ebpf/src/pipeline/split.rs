@@ -1,4 +1,4 @@
-//! Splits IPv4 fragments that are too big for the tunnel (RFC 791, section 3.2).
+//! Splits IPv4 fragments and datagrams that are too big for the tunnel (RFC 791, section 3.2).
 //!
 //! A sender that knows nothing of the tunnel fills each fragment to the MTU of its own link, and no ICMP error is sent
 //! for a fragment. A program can only copy a whole packet, so it marks a copy and sends that through the hook again. The
@@ -7,15 +7,17 @@
 use crate::{
     overlay::tunnel,
     packet::{
-        ETH_BYTES, ETH_IPV4, Ipv4, Packet,
+        ETH_BYTES, ETH_IPV4, Ipv4, Packet, Udp,
         hook::Hook,
-        parse::Flow,
+        parse::{self, Flow},
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
     tables::Tables,
 };
 use remuda_abi::{
+    addr::PROTO_UDP,
+    checksum::fold,
     counter::{Counter, DropReason},
     host::Host,
     stage::Stage,
@@ -28,12 +30,15 @@ const FRONT_MAX_BYTES: u16 = 4088;
 const MTU_MIN_BYTES: u16 = 576;
 /// The socket buffer mark of a copy.
 const COPY_MARK: u32 = 0x5245_4d53;
+const DONT_FRAGMENT: u16 = 0x4000;
 const MORE_FRAGMENTS: u16 = 0x2000;
 const OFFSET_MAX_UNITS: u16 = 0x1fff;
 /// The offsets of the header's total length, of its flags and fragment offset, and of its TTL and protocol.
 const LENGTH_AT: u16 = ETH_BYTES + 2;
 const FRAGMENT_AT: u16 = ETH_BYTES + 6;
 const TTL_AT: u16 = ETH_BYTES + 8;
+const UDP_AT: u16 = ETH_BYTES + V4::HEADER_BYTES;
+const UDP_CHECK_AT: u16 = UDP_AT + 6;
 
 /// Whether this is an IPv4 fragment without options that does not fit the tunnel.
 #[cfg_attr(target_arch = "bpf", inline(always))]
@@ -45,7 +50,31 @@ pub(crate) fn is_needed<W: Width, H: Hook>(p: &H, host: &Host, flow: &Flow<W>) -
         && tunnel::fits(p, host).is_err()
 }
 
-/// Makes the packet shorter, and hands it to the stage that called this.
+/// Splits a whole UDP datagram without DF at an uplink. Any other packet is an error, and stays as it is.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn datagram<H: Hook, T: Tables>(p: &mut H, t: &T, is_leaving: bool) -> Result<Verdict, Stop> {
+    let host = t.host().ok_or(DropReason::TooBig)?;
+    let flow = parse::flow::<V4, H>(p, ETH_BYTES)?;
+    let may_split = flow.is_plain()
+        && flow.ip.proto == PROTO_UDP
+        && p.at::<Ipv4>(ETH_BYTES)?.frag.get() & DONT_FRAGMENT == 0
+        && !p.is_gso()
+        && host.uplink_mtu_bytes >= MTU_MIN_BYTES
+        && t.endpoint(p.ifindex()).is_none();
+    if !may_split {
+        return Err(DropReason::TooBig.into());
+    }
+    // A sender on this machine leaves only the pseudo header's sum, for a device to finish. No device can do that for
+    // fragments, so the datagram travels without a checksum, which RFC 768 allows.
+    let udp = p.at::<Udp>(UDP_AT)?;
+    if udp.check.raw() == fold(V4::pseudo(&flow.ip, PROTO_UDP, udp.len.get())) {
+        p.cancel_checksum_offload()?;
+        p.store16(UDP_CHECK_AT, 0)?;
+    }
+    run(p, t, host, is_leaving)
+}
+
+/// Makes the packet shorter, and hands it to the stage for fragments.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn run<H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, is_leaving: bool) -> Result<Verdict, Stop> {
     let again = Ok(Verdict::Stage(if is_leaving { Stage::UplinkEgressRare } else { Stage::UplinkRare }));

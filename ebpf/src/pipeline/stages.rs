@@ -6,13 +6,14 @@ use crate::{
     netpolicy::{check, decide},
     overlay::tunnel6,
     packet::{
+        ETH_IPV4,
         hook::Hook,
         ipv6::V6,
         verdict::{Stop, Verdict},
         width::{V4, Width},
     },
     parsed::Parsed,
-    pipeline::{self, chance, control, guarded, l3, native_stages, rare, uplink},
+    pipeline::{self, chance, control, guarded, l3, native_stages, rare, split, uplink},
     tables::Tables,
 };
 use remuda_abi::{counter::DropReason, host::Host, stage::Stage, tunnel::NAT_REPLY_MARK};
@@ -161,6 +162,18 @@ pub fn uplink_icmp_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     conclude6(p, t, outcome)
 }
 
+/// Fragments an IPv4 packet that does not fit the tunnel, or else rejects it.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn oversized<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    match split::datagram(p, t, p.note() & refuse::LEAVING != 0) {
+        Ok(verdict) => verdict,
+        Err(_) => {
+            t.count_drop(DropReason::TooBig);
+            Verdict::Stage(Stage::Refuse)
+        }
+    }
+}
+
 /// What the packet that is to be refused was dropped for.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn refused_for<H: Hook>(p: &H) -> DropReason {
@@ -303,6 +316,10 @@ fn conclude_with<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, outcome: Result
         Err(Stop::Stage(stage)) => Verdict::Stage(stage),
         // On a bridge, br_netfilter translates the reply to a container's outbound flow before the hook sees it.
         Err(Stop::Drop(DropReason::OutsideToOverlay)) if p.mark() == NAT_REPLY_MARK => Verdict::Next,
+        Err(Stop::Drop(DropReason::TooBig)) if W::ETHER_TYPE == ETH_IPV4 => {
+            p.set_note(note | DropReason::TooBig as u32);
+            Verdict::Stage(Stage::Oversized)
+        }
         Err(Stop::Drop(r)) => {
             t.count_drop(r);
             if refuse::is_answered(r) {

@@ -10,6 +10,7 @@ mod drain;
 mod flood;
 mod flows;
 mod forwarded;
+mod fragments;
 mod health;
 mod hosts;
 mod idle_connections;
