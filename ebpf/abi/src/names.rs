@@ -125,6 +125,10 @@ pub mod map {
     pub const FRAGMENTS4: &str = "FRAGMENTS4";
     /// ... of IPv6 datagrams.
     pub const FRAGMENTS6: &str = "FRAGMENTS6";
+    /// LRU hash: fragments that arrived before the first one. Only the programs know its layout.
+    pub const HELD_FRAGMENTS: &str = "HELD_FRAGMENTS";
+    /// Per-CPU array of 1: the fragment that is being held, or that releases one.
+    pub const FRAGMENT_COPY: &str = "FRAGMENT_COPY";
     /// Per-CPU array of 1: tick (high half) and packets answered in it (low half), u64.
     pub const ANSWERS: &str = "ANSWERS";
 
@@ -237,6 +241,8 @@ pub mod map {
         FLOW_USAGE,
         FLOW_INSERTION,
         FRAGMENTS6,
+        HELD_FRAGMENTS,
+        FRAGMENT_COPY,
         KEY6,
         ENTRY6,
         FIB,

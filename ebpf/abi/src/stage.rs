@@ -76,6 +76,9 @@ macro_rules! stage_table {
             UplinkGuardedV6 = 35, uplink_guarded_v6, UPLINK_GUARDED_V6, [V6];
             /// An IPv4 packet that does not fit the tunnel: it is fragmented or rejected.
             Oversized = 36, oversized, OVERSIZED, [DROPS];
+            /// Precedes [`Stage::UplinkRare`] for packets from outside, and puts their fragments in order.
+            Reorder = 37, reorder, REORDER, [];
+            ReorderV6 = 38, reorder_v6, REORDER_V6, [V6];
         }
     };
 }

@@ -6,6 +6,7 @@ pub mod fib;
 pub mod flow_table;
 pub mod handover;
 pub mod handshakes;
+pub mod held_fragments;
 pub mod log;
 pub mod lru;
 pub mod maps;

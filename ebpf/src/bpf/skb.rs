@@ -2,7 +2,7 @@
 
 use crate::bpf::{
     fib::{TC_ACT_SHOT, cell, leave, way},
-    log,
+    held_fragments, log,
     maps::{Maps, STAGES},
     scratch::Deferral,
     sock_tuple, tell, told,
@@ -286,6 +286,14 @@ impl Hook for Skb {
         // SAFETY: a live context; no pointers besides.
         done(unsafe { bpf_skb_adjust_room(self.0, -i32::from(bytes), BPF_ADJ_ROOM_NET, 0) })
             .map_err(|_| DropReason::PopFailed)
+    }
+    #[inline(always)]
+    fn hold_fragment(&mut self, datagram: &[u32; 9], now_tick: u32) {
+        held_fragments::hold(self, datagram, now_tick);
+    }
+    #[inline(always)]
+    fn release_fragment(&mut self, datagram: &[u32; 9], now_tick: u32) -> Result<(), DropReason> {
+        held_fragments::release(self, datagram, now_tick)
     }
     /// No helper does this, but the kernel does if more bytes are removed than precede the transport header
     /// (`skb_postpull_rcsum`). They are then put back.

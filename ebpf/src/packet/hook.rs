@@ -97,6 +97,14 @@ pub trait Hook: Bytes {
     fn remove_payload(&mut self, _bytes: u16) -> Result<(), DropReason> {
         Err(DropReason::PopFailed)
     }
+    /// Stores a copy of this fragment, if there is room. `datagram` has its addresses and identification.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn hold_fragment(&mut self, _datagram: &[u32; 9], _now_tick: u32) {}
+    /// Sends one stored fragment of that datagram through the ingress hook, after this packet.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn release_fragment(&mut self, _datagram: &[u32; 9], _now_tick: u32) -> Result<(), DropReason> {
+        Ok(())
+    }
     /// Keeps the kernel and devices from finishing the transport checksum of an IPv4 packet without options.
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn cancel_checksum_offload(&mut self) -> Result<(), DropReason> {

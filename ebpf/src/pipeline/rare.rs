@@ -16,8 +16,9 @@ use crate::{
     tables::{Addresses, TablesOf},
 };
 use remuda_abi::{
+    addr::{PROTO_TCP, PROTO_UDP},
     counter::DropReason,
-    frontend::Policy,
+    frontend::{FRONTEND_FIREWALL, Policy},
     host::{HOST_HAS_HOST_BACKENDS, Host},
     stage::Stage,
     tunnel::Kind,
@@ -75,6 +76,31 @@ pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -
         return Ok(Verdict::Stage(Stage::OutsideRareV6));
     }
     from_outside::<W, H, T>(p, t, host)
+}
+
+/// Keeps a copy of a fragment that has overtaken the first one, and lets it arrive again once the ports are known.
+///
+/// The fragment itself still goes to the host's stack, because its datagram may be for a program of the host.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn reorder<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<(), Stop> {
+    let host = t.host().ok_or(Stop::Pass)?;
+    p.pull(W::HEADERS_BYTES);
+    let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
+    parse::unfold(p, ETH_BYTES, &mut flow)?;
+    if !flow.ip.is_fragment || (flow.ip.proto != PROTO_TCP && flow.ip.proto != PROTO_UDP) {
+        return Ok(());
+    }
+    let datagram = W::socket_tuple(flow.ip.src_be, flow.ip.dst_be, flow.ip.datagram, 0).words;
+    if !fragment::recall(t, host.vni, &mut flow) {
+        p.hold_fragment(&datagram, t.tick());
+        return Ok(());
+    }
+    let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
+    // A port behind the host's firewall gets its datagrams from the host's stack, which has every fragment.
+    if lb::published_here(t, host, &flow, dst).is_some_and(|frontend| frontend.flags & FRONTEND_FIREWALL == 0) {
+        p.release_fragment(&datagram, t.tick())?;
+    }
+    Ok(())
 }
 
 /// From the underlay, and not in the tunnel.

@@ -128,6 +128,19 @@ pub fn outside_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     conclude6(p, t, outcome)
 }
 
+/// Puts fragments from outside in order.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn reorder<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    // The next stage finds the same error.
+    let _ = rare::reorder::<V4, H, T>(p, t);
+    Verdict::Stage(Stage::UplinkRare)
+}
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn reorder_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let _ = rare::reorder::<V6, H, T>(p, t);
+    Verdict::Stage(Stage::OutsideRareV6)
+}
+
 /// What this host seldom sends.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_egress_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {

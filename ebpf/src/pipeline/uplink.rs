@@ -143,7 +143,7 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         return Ok(native::to_receiver::<W, H>(p));
     }
     if !flow.is_plain() && lb::is_own_address(host, dst) {
-        return Err(Stop::Stage(W::STAGES.uplink_rare));
+        return Err(Stop::Stage(if W::ETHER_TYPE == ETH_IPV4 { Stage::Reorder } else { Stage::ReorderV6 }));
     }
     if flow.has_ports
         && let Some(frontend) = lb::published_here(t, host, &flow, dst)

@@ -4,11 +4,14 @@ use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage, sendto, socket};
 use remuda_agent::action::{Action, Backend, FrontendKey};
 use remuda_lab::netns;
+use remuda_packet_harness::frame::{fragments, udp};
+use remuda_packet_harness::frame6::{fragments6, udp6};
 
-use crate::pair::{Pair, backend_id, frontend, underlay};
+use crate::pair::{Pair, backend_id, frontend, underlay, underlay6};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// Published ports, whose backends are a container and a process of host 2.
@@ -54,7 +57,8 @@ fn datagrams_arrive_whole_through_the_tunnel() -> Result<()> {
         )?;
     }
     let (container, process) = (bind(&pair.container(2, 1), "[::]:7000")?, bind(&pair.host(2), "0.0.0.0:7000")?);
-    oversized_datagrams_arrive(&pair, [(OF_CONTAINER, &container), (OF_HOST, &process)])
+    oversized_datagrams_arrive(&pair, [(OF_CONTAINER, &container), (OF_HOST, &process)])?;
+    reordered_fragments_arrive(&pair, &container)
 }
 
 fn oversized_datagrams_arrive(pair: &Pair, servers: [(u16, &UdpSocket); 2]) -> Result<()> {
@@ -67,6 +71,30 @@ fn oversized_datagrams_arrive(pair: &Pair, servers: [(u16, &UdpSocket); 2]) -> R
                 client.send_to(&sent, (underlay(1), port))?;
                 server.send_to(&sent, receive(server, &sent)?)?;
                 receive(&client, &sent)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn reordered_fragments_arrive(pair: &Pair, server: &UdpSocket) -> Result<()> {
+    let sent = data(5000);
+    for (id, order) in [(1, [3, 2, 1, 0]), (2, [1, 0, 3, 2]), (3, [2, 3, 0, 1])] {
+        // Through the tunnel, and at the backend's own host.
+        for host in [1, 2] {
+            let whole = udp(underlay(100).octets(), 5000, underlay(host).octets(), OF_CONTAINER).payload(sent.clone());
+            let whole6 =
+                udp6(underlay6(100).octets(), 5000, underlay6(host).octets(), OF_CONTAINER).payload(sent.clone());
+            for (family, to, frames) in [
+                (AddressFamily::Inet, SocketAddr::from((underlay(host), 0)), fragments(&whole.id(id.into()), 1480)),
+                (AddressFamily::Inet6, SocketAddr::from((underlay6(host), 0)), fragments6(&whole6, 1280, id)),
+            ] {
+                let open = move || socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::Raw);
+                let raw = netns::inside(&pair.client(), open)??;
+                for index in order {
+                    sendto(raw.as_raw_fd(), &frames[index][14..], &SockaddrStorage::from(to), MsgFlags::empty())?;
+                }
+                receive(server, &sent).with_context(|| format!("{order:?} to {to}"))?;
             }
         }
     }
