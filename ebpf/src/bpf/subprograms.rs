@@ -27,7 +27,9 @@ macro_rules! subprograms {
                 #[unsafe(no_mangle)]
                 #[inline(never)]
                 extern "C" fn $parse(skb: *mut __sk_buff) -> i32 {
-                    clear_registers();
+                    if const { !Stage::$stage.is_policy() } {
+                        clear_registers();
+                    }
                     let mut p = Skb(skb, Some(Deferral::of::<$parsed>()));
                     let verdict = stages::$function(&mut p, &Maps);
                     if p.1.as_ref().is_some_and(|deferral| deferral.has_packet) { PARSED } else { encode(&mut p, verdict) }

@@ -25,12 +25,16 @@ pub(crate) fn follow<W: Width, T: TablesOf<W>>(t: &T, vni: u32, flow: &mut Flow<
     if !flow.ip.is_fragment {
         return Ok(());
     }
+    let key = FragmentKey { vni, src_be: flow.ip.src_be, dst_be: flow.ip.dst_be, datagram: flow.ip.datagram };
     let is_tcp = flow.ip.proto == PROTO_TCP;
     if flow.ip.is_later_fragment {
         if is_tcp && flow.ip.offset_units < TCP_UNITS {
             return Err(DropReason::FragmentTooSmall);
         }
-        if recall(t, vni, flow) {
+        if let Some(first) = Addresses::<W>::fragment(t, &key)
+            && t.tick().wrapping_sub(first.seen_tick) <= FRAGMENT_TICKS
+        {
+            flow.follow(first.ports_be);
             t.count(Counter::FragmentsFollowed);
         }
         return Ok(());
@@ -38,7 +42,7 @@ pub(crate) fn follow<W: Width, T: TablesOf<W>>(t: &T, vni: u32, flow: &mut Flow<
     if is_tcp && flow.ip.len_bytes < flow.ip.header_bytes + TCP_BYTES {
         return Err(DropReason::FragmentTooSmall);
     }
-    if !Addresses::<W>::set_fragment(t, &key(vni, flow), &Fragment { ports_be: flow.ports_be, seen_tick: t.tick() }) {
+    if !Addresses::<W>::set_fragment(t, &key, &Fragment { ports_be: flow.ports_be, seen_tick: t.tick() }) {
         t.count(Counter::FlowInsertFailed);
     }
     flow.follow(flow.ports_be);
@@ -46,23 +50,21 @@ pub(crate) fn follow<W: Width, T: TablesOf<W>>(t: &T, vni: u32, flow: &mut Flow<
 }
 
 /// Gives a later fragment the ports of the first. Returns whether the fragment has its ports, as a first one always has.
+///
+/// VERIFIER: [`follow`] does not call this, because the policy stages are sensitive to its shape on Linux 6.1.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn recall<W: Width, T: TablesOf<W>>(t: &T, vni: u32, flow: &mut Flow<W>) -> bool {
     if !flow.ip.is_later_fragment {
         return true;
     }
-    if let Some(first) = Addresses::<W>::fragment(t, &key(vni, flow))
+    let key = FragmentKey { vni, src_be: flow.ip.src_be, dst_be: flow.ip.dst_be, datagram: flow.ip.datagram };
+    if let Some(first) = Addresses::<W>::fragment(t, &key)
         && t.tick().wrapping_sub(first.seen_tick) <= FRAGMENT_TICKS
     {
         flow.follow(first.ports_be);
         return true;
     }
     false
-}
-
-#[cfg_attr(target_arch = "bpf", inline(always))]
-fn key<W: Width>(vni: u32, flow: &Flow<W>) -> FragmentKey<W::Addr> {
-    FragmentKey { vni, src_be: flow.ip.src_be, dst_be: flow.ip.dst_be, datagram: flow.ip.datagram }
 }
 
 /// The TCP header without options takes three such units.
