@@ -91,7 +91,7 @@ impl<'a> Scene<'a> {
         let translated = self.maps.entries::<FlowKey<W::Addr>, VipFlow<W::Addr>>(W::TRANSLATED).map_err(read)?;
         // What is over stays in the maps until somebody needs its place, or the agent comes by.
         let is_on = |key: &FlowKey<_>, entry: &Conntrack<_>| {
-            !is_expired(key.proto, entry.state, entry.last_seen_tick, self.now)
+            entry.is_translated() && !is_expired(key.proto, entry.state, entry.last_seen_tick, self.now)
         };
         let published = tracked.iter().filter(|(key, entry)| is_on(key, entry));
         let published = published.map(|(key, entry)| self.published::<W>(key, entry));

@@ -249,7 +249,7 @@ numbered! {
         /// A router marked the tunnel packet as congested, and the inner packet does not use ECN (RFC 6040).
         TunnelCongestion = 58, "tunnel_congestion";
 
-        /// A backend sent a reply from a published port, but the flow has no conntrack entry. The client's next packet
+        /// A backend sent a TCP reply from a published port, but the flow has no conntrack entry. The client's next packet
         /// or keepalive restores the entry.
         ReplyOfNoFlow = 80, "reply_of_no_flow";
         /// A new flow from outside exceeded the published port's connection rate limit on this CPU.

@@ -54,7 +54,8 @@ pub struct Conntrack<A = u32> {
     pub ingress_node_id: u16,
     /// A [`FlowState`] as number.
     pub state: u8,
-    /// [`CONNTRACK_DSR`], [`CONNTRACK_RESET`], [`CONNTRACK_UNANSWERED`].
+    /// [`CONNTRACK_DSR`], [`CONNTRACK_UNTRANSLATED`], [`CONNTRACK_RESET`], [`CONNTRACK_KEEPS_PORT`],
+    /// [`CONNTRACK_UNANSWERED`].
     pub flags: u8,
     /// [`crate::host::Host::ring_generation`] when last confirmed.
     pub generation: u32,
@@ -66,6 +67,38 @@ pub struct Conntrack<A = u32> {
 }
 plain!(Conntrack = 32 / 4, Conntrack<Ip6> = 44 / 4);
 
+impl<A> Conntrack<A> {
+    /// Whether it belongs to a client of a published port.
+    #[inline(always)]
+    pub const fn is_translated(&self) -> bool {
+        self.flags & CONNTRACK_UNTRANSLATED == 0
+    }
+}
+
+impl<A: Copy> Conntrack<A> {
+    /// A new entry that maps the tuple `key` to itself. `flags` include [`CONNTRACK_UNTRANSLATED`].
+    #[inline(always)]
+    pub const fn untranslated(key: &FlowKey<A>, node_id: u16, flags: u8, now: u32) -> Self {
+        Conntrack {
+            dialled_ip_be: key.src_be,
+            dialled_port_be: key.src_port_be,
+            client_port_be: key.dst_port_be,
+            ingress_underlay_ip_be: 0,
+            ingress_node_id: node_id,
+            state: FlowState::New as u8,
+            flags,
+            generation: 0,
+            syn_ack: 0,
+            created_tick: now,
+            last_seen_tick: now,
+        }
+    }
+}
+
+/// The flow does not pass through a published port. The entry only reserves its tuple.
+pub const CONNTRACK_UNTRANSLATED: u8 = 2;
+/// The backend has started the connection with [`crate::tunnel::KEEP_PORT_MARK`].
+pub const CONNTRACK_KEEPS_PORT: u8 = 8;
 /// The backend answers the client directly, not by the ingress host.
 pub const CONNTRACK_DSR: u8 = 1;
 /// The client's last word was a reset. The bit is TCP's own.

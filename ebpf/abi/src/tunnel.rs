@@ -24,6 +24,9 @@ pub const TUNNEL_MARK: u32 = 0x5245_4d55;
 pub const NAT_REPLY_MARK: u32 = 0x5245_4d52;
 /// skb mark of an outside client's packet for a backend outside the fleet: "REMO". The agent's nftables table masquerades it.
 pub const OUTSIDE_BACKEND_MARK: u32 = 0x5245_4d4f;
+/// skb mark of an outbound packet whose source port is published and leads back to its sender. The agent's nftables table
+/// lets it keep that port. Bits 14 and 15 are clear, because kube-proxy acts on them.
+pub const KEEP_PORT_MARK: u32 = 0x5245_0d4b;
 /// skb mark of a test transfer's packets, which get the offload state of a reply that came through the tunnel: "REMT".
 pub const REPLY_PROBE_MARK: u32 = 0x5245_4d54;
 

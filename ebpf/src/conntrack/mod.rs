@@ -10,6 +10,7 @@ pub mod client;
 #[doc(hidden)]
 pub mod eviction;
 pub(crate) mod fragment;
+pub(crate) mod outbound;
 mod outcome;
 pub mod place;
 pub mod sockets;
@@ -177,7 +178,8 @@ pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Loo
     let key = key_at(host, flow, owner, place.port_be);
     create(t, host, &key, flow, client, state, now);
     t.flow_began(client.traffic);
-    outcome::began::<W, T>(t, &key, opens);
+    // A SYN-ACK answers the backend's own connection, and says nothing about its health.
+    outcome::began::<W, T>(t, &key, outbound::opens(client.segment));
     Served::by(To { client_port_be: place.port_be, ..*owner })
 }
 

@@ -2,7 +2,7 @@
 //! the same backend, one of a few computed from the tuple, so that later packets find it without a second table.
 
 use crate::{
-    conntrack::{To, client::Client, is_same, key_at, key_of, proves, refresh, state},
+    conntrack::{To, client::Client, is_same, key_at, key_of, outbound, proves, refresh, state},
     packet::{parse::Flow, width::Width},
     tables::{Addresses, TablesOf},
 };
@@ -54,7 +54,9 @@ pub fn place_of<W: Width, T: TablesOf<W>>(
                 }
                 return Place { port_be: key.dst_port_be, is_known, is_free: true };
             }
-            Some(entry) if is_over(flow.ip.proto, &entry, now) => free = free.or(Some(key.dst_port_be)),
+            Some(entry) if is_over(flow.ip.proto, &entry, now) | outbound::awaits_reply(&entry) => {
+                free = free.or(Some(key.dst_port_be))
+            }
             Some(_) => (),
             // A new connection would search every place in vain. The index knows whether it has another one.
             None if place == 0 && client.opens(flow) && !is_indexed(t, host, flow) => {

@@ -107,7 +107,9 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
             new = vip::shown(t, host, to.id, &with);
         } else if source_is_own && with.has_ports {
             let key = conntrack::key_of(from.vni, &with, KEY_REPLY);
-            if let Some(entry) = Addresses::<W>::conntrack(t, &key) {
+            if let Some(entry) = Addresses::<W>::conntrack(t, &key)
+                && entry.is_translated()
+            {
                 return about_client(p, t, host, &mut flow, &with, &entry);
             }
             new = match flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE) {

@@ -16,7 +16,7 @@ pub mod wireguard;
 pub mod xdp;
 
 use crate::{
-    conntrack::{self, sockets},
+    conntrack::{self, outbound},
     dns,
     lb::{self, vip},
     netpolicy::handoff,
@@ -42,11 +42,10 @@ use crate::{
     tables::{Addresses, Tables, TablesOf, Ways},
 };
 use remuda_abi::{
-    addr::{HAIRPIN_IP_BE, Mac, PROTO_TCP},
+    addr::{HAIRPIN_IP_BE, Mac},
     counter::{Counter, DropReason},
     endpoint::{ENDPOINT_HOST, Endpoint, Local},
     flow::{CONNTRACK_DSR, Conntrack, KEY_REPLY},
-    frontend::ServedKey,
     host::Host,
     route::Route,
     stage::Stage,
@@ -186,13 +185,13 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
         if source_is_own && flow.is_translatable() {
             if route.is_none_or(|_| lb::is_host_address(route)) {
                 let key = conntrack::key_of(from.vni, flow, KEY_REPLY);
-                if let Some(entry) = Addresses::<W>::conntrack(t, &key) {
-                    return reply(p, t, host, flow, &entry);
-                }
-                // Connections from the endpoint itself and from its host have no entry.
-                let is_tracked = flow.ip.dst_be != W::of_overlay(host, HAIRPIN_IP_BE) && !lb::is_this_host(host, route);
-                if is_tracked && is_orphan(p, t, from, flow)? {
-                    return Err(DropReason::ReplyOfNoFlow.into());
+                let segment = parse::segment(p, flow)?;
+                match Addresses::<W>::conntrack(t, &key) {
+                    Some(entry) if outbound::is_reply(&entry, segment) => return reply(p, t, host, flow, &entry),
+                    Some(entry) if !outbound::opens(segment) => outbound::refresh::<W, T>(t, &key, &entry, segment),
+                    // Connections from the endpoint itself and from its host have no entry.
+                    _ if flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE) || lb::is_this_host(host, route) => (),
+                    _ => outbound::admit::<W, H, T>(p, t, host, from, &key, segment, route.is_none())?,
                 }
             }
             if flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE) {
@@ -281,28 +280,6 @@ fn reply<W: Width, H: Hook, T: TablesOf<W>>(
     let next_hop = W::next_hop(p, flow.ip.src_be, flow.ip.dst_be)?;
     t.count(reply_counter::<W>(host, entry));
     Ok(Verdict::Leave(next_hop))
-}
-
-/// Does an endpoint answer outside clients on this port, in a flow that is not known here any more? Sent as it is it
-/// would reach the client from a stranger's port, and be answered with a reset or "port unreachable". UDP begins
-/// unasked on any port, so there it is one only if a socket is connected to that client.
-#[cfg_attr(target_arch = "bpf", inline(always))]
-fn is_orphan<W: Width, H: Hook, T: Tables>(
-    p: &mut H,
-    t: &T,
-    from: &Endpoint,
-    flow: &Flow<W>,
-) -> Result<bool, DropReason> {
-    let is_tcp = flow.ip.proto == PROTO_TCP;
-    if is_tcp && parse::segment(p, flow)?.flags & (TCP_SYN | TCP_ACK) == TCP_SYN {
-        return Ok(false);
-    }
-    let at = ServedKey { endpoint_id: from.id, port_be: flow.src_port_be(), proto: flow.ip.proto, pad: 0 };
-    if !t.is_served(&at) {
-        return Ok(false);
-    }
-    let netns_id = Addresses::<V4>::local(t, from.vni, from.ip_be).map_or(0, |local| local.netns_id);
-    Ok(is_tcp || (netns_id != 0 && sockets::is_connected(p, flow, netns_id)))
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]

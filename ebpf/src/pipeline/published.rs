@@ -367,7 +367,9 @@ pub(crate) fn error_from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         }
         let next = next_owner(t, host, slot.previous_node_ids(), 0);
         if next.underlay_ip_be == 0 {
-            return Err(DropReason::IcmpUnknownFlow.into());
+            // Until its first reply, only netfilter knows an outbound flow that has kept this port.
+            let may_be_outbound = frontend.list_count == 1 && frontend.target_port_be == with.dst_port_be();
+            return Err(if may_be_outbound { Stop::Pass } else { DropReason::IcmpUnknownFlow.into() });
         }
         hand_to(&mut outer, host, &next);
         t.count(Counter::HandedOn);

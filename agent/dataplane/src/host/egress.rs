@@ -27,6 +27,7 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
         let mut text = " chain postrouting {\n  type nat hook postrouting priority srcnat; policy accept;\n".to_owned();
         if has_egress {
             let (low, high) = (SNAT_PORTS.start(), SNAT_PORTS.end());
+            text.push_str(&nft::keep_port_rule(&outside));
             text.push_str(&match family {
                 "ip" => nft::snat_rules(host, &outside),
                 _ => format!("  {outside} meta l4proto {{ tcp, udp }} masquerade to :{low}-{high}\n"),

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_abi::addr::{PROTO_TCP, PROTO_UDP, RELAY_OCTETS};
-use remuda_abi::tunnel::OUTSIDE_BACKEND_MARK;
+use remuda_abi::tunnel::{KEEP_PORT_MARK, OUTSIDE_BACKEND_MARK};
 use remuda_agent_model::action::{HostConfig, frontend_address};
 use remuda_agent_model::devices::HOST_DEVICE;
 
@@ -29,6 +29,16 @@ pub(crate) fn snat_rules(host: &HostConfig, outside: &str) -> String {
     format!("{moved}  {outside} meta l4proto {{ tcp, udp }} masquerade\n")
 }
 
+/// The rule for flows whose replies reach their container through the published port. It precedes those that move a port.
+pub(crate) fn keep_port_rule(outside: &str) -> String {
+    format!("  {outside} meta mark {KEEP_PORT_MARK:#x} masquerade\n")
+}
+
+/// The match for the first packet of a masqueraded flow that must avoid intercepted ports.
+fn new_flows() -> String {
+    format!("ct status & (snat | confirmed) == snat meta mark != {KEEP_PORT_MARK:#x}")
+}
+
 /// The match for outside clients' packets to backends outside the fleet. Only Kubernetes has such backends.
 pub(crate) fn to_outside_backends(host: &HostConfig) -> Option<String> {
     host.is_serverless.then(|| format!("meta mark {OUTSIDE_BACKEND_MARK:#x}"))
@@ -41,7 +51,7 @@ pub(crate) fn snat_guard6(host: &HostConfig, prefix: &str) -> String {
     if ports.is_empty() {
         return String::new();
     }
-    let is_new = format!("ct status & (snat | confirmed) == snat ct original ip6 saddr {prefix}");
+    let is_new = format!("{} ct original ip6 saddr {prefix}", new_flows());
     let drops = rules(&ports, |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
     chain("ports_snat", "filter hook postrouting priority 110", &drops)
 }
@@ -60,7 +70,7 @@ fn snat_guard(host: &HostConfig) -> String {
     let pools = set(&host.overlay_pools);
     let mut drops = String::new();
     for flows in [format!("ct original ip saddr {pools}")].into_iter().chain(to_outside_backends(host)) {
-        let is_new = format!("ct status & (snat | confirmed) == snat {flows}");
+        let is_new = format!("{} {flows}", new_flows());
         drops += &rules(&intercepted(host), |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
     }
     chain("ports_snat", "filter hook postrouting priority 110", &drops)

@@ -11,5 +11,6 @@ mod routed;
 mod shared_ports;
 mod site;
 mod snat;
+mod source_ports;
 mod vpn;
 mod wireguard;

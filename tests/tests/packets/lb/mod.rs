@@ -10,6 +10,7 @@ mod datagram;
 mod dedicated;
 mod eviction;
 mod guarded;
+mod outbound;
 mod place;
 mod policy;
 mod published;
