@@ -258,7 +258,7 @@ fn set_live(m: &mut Model, ingress: u16, proto: u8, memory: Memory) {
 
 fn set_trap(m: &mut Model, ingress: u16, proto: u8, trap: Trap) {
     let dialled = underlay(ingress);
-    // Ports are not used again within a minute; rings change in between.
+    // The flow that used these ports before has expired, and rings have changed since.
     let last_seen_tick = NOW - PROVES_TICKS - 1;
     let old = Conntrack { generation: GENERATION - 2, last_seen_tick, ..open(dialled, ingress) };
     match (trap, proto) {

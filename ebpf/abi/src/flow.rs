@@ -254,9 +254,8 @@ pub const FRAGMENT_TICKS: u32 = 28;
 /// Size of map VIPUSERS; endpoint ids share its cells, which costs a needless look-up at worst.
 pub const VIP_USERS: u32 = 4096;
 
-/// For so many [`tick`]s a UDP entry proves that its packets belong here: client ports are used again after a minute at
-/// the earliest. An older one is proven by a connected socket alone.
-pub const PROVES_TICKS: u32 = 56;
+/// For so many [`tick`]s a UDP entry proves that its packets belong here: as long as it lives (RFC 4787, REQ-5).
+pub const PROVES_TICKS: u32 = UDP_REPLIED_TICKS;
 
 /// The unit of time in flow entries: 2^30 ns (1.07 s) since boot. Wraps after 146 years.
 #[inline(always)]

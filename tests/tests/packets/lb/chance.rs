@@ -138,6 +138,19 @@ fn udp_gets_the_same_chance() {
 }
 
 #[test]
+fn a_udp_flow_stays_with_its_previous_owner_through_two_idle_minutes() {
+    let mut d = Datapath::load();
+    let datagram =
+        |hops, previous| Tunnel { inner: udp(OUTSIDE, CLIENT_PORT, H2, AT_C1).ip(), ..handed(H2, hops, previous, 0) };
+    d.arrives(datagram(0, [0; 3]).bytes());
+    let c1 = d.at.c1;
+    d.from(c1, udp(C1, 53, OUTSIDE, CLIENT_PORT));
+    d.age(120).unwrap();
+    let served = [Counter::SecondChance, Counter::Popped, Counter::PublishedLocal, Counter::Delivered];
+    d.arrives(datagram(1, [2, 0, 0]).bytes()).counters(served);
+}
+
+#[test]
 fn a_previous_owner_that_does_not_know_it_either_hands_it_to_the_next() {
     let mut d = Datapath::load();
     let packet = handed(H2, 1, [2, 3, 4], ACK);
