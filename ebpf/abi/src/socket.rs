@@ -56,9 +56,13 @@ pub struct RevKey<A = u32> {
     pub socket_cookie: u64,
     pub real_ip_be: A,
     pub real_port_be: u16,
+    /// 0, or [`REV_FORWARD`].
     pub pad: u16,
 }
 plain!(RevKey = 16 / 8);
+
+/// In [`RevKey::pad`]: the entry is reversed, so its key is the frontend and its value the backend.
+pub const REV_FORWARD: u16 = 1;
 
 /// Value of map REV.
 #[repr(C)]

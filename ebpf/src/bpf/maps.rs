@@ -103,7 +103,7 @@ pub static SEEN: Array<Seen, { SEEN_SLOTS as usize }> = Array::new();
 /// UDP socket -> its first frontend. Written by the programs, freed with the socket.
 #[btf_map]
 pub static PEER: SkStorage<Peer> = SkStorage::new();
-/// (UDP socket, backend) -> frontend, for sockets with several. Written by the programs.
+/// (UDP socket, backend) -> frontend and the reverse, for sockets with several. Written by the programs.
 #[btf_map]
 pub static REV: LruHashMap<RevKey, Dialled, 16384> = LruHashMap::new();
 /// Member's address -> who stands in for it. Written by the agent; full: no further member is remembered.

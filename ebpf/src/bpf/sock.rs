@@ -25,7 +25,9 @@ use remuda_abi::{
     traffic::Failure,
 };
 use remuda_ebpf::{
-    socket::{Choice, To, datagram_peer, dial, dial6, leads_to_dialled, meant, per_packet_peer},
+    socket::{
+        Choice, To, datagram_peer, dial, dial6, kept_port_be, leads_to_dialled, meant, member_at, per_packet_peer,
+    },
     tables::Tables,
 };
 
@@ -109,7 +111,7 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
     ALLOW
 }
 
-/// UDP sockets that name their peer with every datagram: one socket and frontend, one backend, without state.
+/// UDP sockets that name their peer with every datagram: a socket keeps its backend while that serves the frontend.
 #[inline(always)]
 pub fn sendmsg(c: &SockAddrContext, v6: bool) -> i32 {
     let Some(e) = endpoint(c) else { return ALLOW };
@@ -126,13 +128,13 @@ fn on_sendmsg<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
     let cookie = cookie(c);
     let meant_be = meant(&Maps, e, ip_be);
     match ask(e, meant_be, port_be, is_native, PROTO_UDP, Choice::Fixed(socket_hash(cookie, ip_be))) {
-        To::Leave => {}
+        To::Leave => remember_direct(c, cookie, ip_be, port_be),
         To::Refuse | To::Unserved { .. } => {
             return reject::<LOG>(Hook::Sendmsg, e, PROTO_UDP, Address { ip_be, port_be, is_native });
         }
         To::Backend { ip_be: real_ip_be, port_be: real_port_be, traffic, .. } => {
             let mut note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be };
-            if remember_datagram(c, cookie, meant_be, &mut note) {
+            if remember_datagram(c, e, cookie, meant_be, &mut note) {
                 Maps.flow_began(traffic);
             }
             count(reason(ip_be, meant_be));
@@ -238,11 +240,10 @@ fn remember_udp(c: &SockAddrContext, mut note: Peer) {
     }
 }
 
-/// The socket's own note holds its first frontend; further ones (rare) go to REV. True if it is a new one.
-///
-/// A socket that is connected to this frontend accepts replies from no other address, so `note` becomes its connection.
+/// Changes `note` to the backend that the socket used before, if that still serves, and records it. Returns whether the
+/// flow is new. The socket's own note holds one frontend; further ones (rare) go to REV.
 #[inline(always)]
-fn remember_datagram(c: &SockAddrContext, socket_cookie: u64, meant_be: u32, note: &mut Peer) -> bool {
+fn remember_datagram(c: &SockAddrContext, e: &SocketEndpoint, cookie: u64, meant_be: u32, note: &mut Peer) -> bool {
     let Some(first) = udp_note(c) else {
         remember_udp(c, *note);
         return true;
@@ -252,18 +253,84 @@ fn remember_datagram(c: &SockAddrContext, socket_cookie: u64, meant_be: u32, not
     }
     let is_same_frontend = first.dialled_ip_be == note.dialled_ip_be && first.dialled_port_be == note.dialled_port_be;
     let is_per_packet = first.real_ip_be == meant_be || first.real_ip_be == RELAY_IP_BE;
+    // A socket that is connected to this frontend accepts replies from no other address.
     if is_same_frontend && is_per_packet && first.real_port_be == first.dialled_port_be {
         *note = first;
         return false;
     }
-    let key = RevKey { socket_cookie, real_ip_be: note.real_ip_be, real_port_be: note.real_port_be, pad: 0 };
-    let dialled = Dialled { ip_be: note.dialled_ip_be, port_be: note.dialled_port_be, pad: 0 };
+    // SAFETY: read at once.
+    let noted = || unsafe { REV.get(forward_key(cookie, note)) }.map_or(0, |backend| backend.ip_be);
+    let last_ip_be = if is_same_frontend { first.real_ip_be } else { noted() };
+    if last_ip_be != 0
+        && last_ip_be != note.real_ip_be
+        && let Some(port_be) =
+            kept_port_be(&Maps, e, meant_be, note.dialled_port_be, last_ip_be, |base, count, ip_be| {
+                find_member(base, count, ip_be)
+            })
+    {
+        (note.real_ip_be, note.real_port_be) = (last_ip_be, port_be);
+    }
+    if first != *note {
+        // Replies from one backend cannot be told apart, so they appear to come from the address that was dialled last.
+        let is_same_backend = first.real_ip_be == note.real_ip_be && first.real_port_be == note.real_port_be;
+        if is_same_frontend || is_same_backend {
+            remember_further(cookie, &first);
+            remember_udp(c, *note);
+        } else {
+            remember_further(cookie, note);
+        }
+    }
+    last_ip_be != note.real_ip_be
+}
+
+/// VERIFIER: a global function, so its loop is checked once.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn find_member(list_base: u32, list_count: u32, ip_be: u32) -> u32 {
+    member_at(&Maps, list_base, list_count, ip_be)
+}
+
+/// A datagram goes to the address that it names. If that is the backend of a frontend, its replies are no longer translated.
+#[inline(always)]
+fn remember_direct(c: &SockAddrContext, cookie: u64, ip_be: u32, port_be: u16) {
+    let Some(first) = udp_note(c) else { return };
+    let direct = Peer { dialled_ip_be: ip_be, real_ip_be: ip_be, dialled_port_be: port_be, real_port_be: port_be };
+    if first.real_ip_be != ip_be || first.real_port_be != port_be {
+        let key = reverse_key(cookie, &direct);
+        // A look-up takes no lock, and mostly finds nothing.
+        if REV.get_ptr(key).is_some() {
+            let _ = REV.remove(key);
+        }
+    } else if first != direct {
+        remember_further(cookie, &first);
+        remember_udp(c, direct);
+    }
+}
+
+/// Writes both of a flow's entries in REV.
+#[inline(always)]
+fn remember_further(cookie: u64, n: &Peer) {
+    write_rev(&reverse_key(cookie, n), &Dialled { ip_be: n.dialled_ip_be, port_be: n.dialled_port_be, pad: 0 });
+    write_rev(&forward_key(cookie, n), &Dialled { ip_be: n.real_ip_be, port_be: n.real_port_be, pad: 0 });
+}
+
+#[inline(always)]
+fn write_rev(key: &RevKey, value: &Dialled) {
     // SAFETY: compared at once.
-    let is_known = unsafe { REV.get(key) }.is_some_and(|d| *d == dialled);
-    if !is_known && REV.insert(key, dialled, 0).is_err() {
+    let is_known = unsafe { REV.get(key) }.is_some_and(|stored| stored == value);
+    if !is_known && REV.insert(key, value, 0).is_err() {
         count(Counter::SocketNoteFailed);
     }
-    !is_known
+}
+
+#[inline(always)]
+fn reverse_key(socket_cookie: u64, n: &Peer) -> RevKey {
+    RevKey { socket_cookie, real_ip_be: n.real_ip_be, real_port_be: n.real_port_be, pad: 0 }
+}
+
+#[inline(always)]
+fn forward_key(socket_cookie: u64, n: &Peer) -> RevKey {
+    RevKey { socket_cookie, real_ip_be: n.dialled_ip_be, real_port_be: n.dialled_port_be, pad: REV_FORWARD }
 }
 
 #[inline(always)]

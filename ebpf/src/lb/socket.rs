@@ -119,6 +119,48 @@ pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, prot
     }
 }
 
+/// How many members of a list [`member_at`] examines. It bounds the cost of a datagram and of verification.
+const MEMBERS_SEARCHED_MAX: u32 = 512;
+
+/// The port at which the backend with the address `backend_ip_be` still serves a UDP frontend that [`dial`] has accepted.
+/// `find` calls [`member_at`].
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn kept_port_be<T: Tables>(
+    t: &T,
+    e: &SocketEndpoint,
+    ip_be: u32,
+    port_be: u16,
+    backend_ip_be: u32,
+    find: impl FnOnce(u32, u32, u32) -> u32,
+) -> Option<u16> {
+    let f = if ip_be & e.vip_mask_be == e.vip_net_be {
+        lb::vip(t, e.vni, ip_be, port_be, PROTO_UDP)?
+    } else {
+        let key = lb::published_key(e.vni, PROTO_UDP, port_be, Addresses::<V4>::route(t, e.vni, ip_be));
+        lb::at_address::<V4, T>(t, key, ip_be)?
+    };
+    let (_, backend) = policy::serving(t, find(f.list_base, f.list_count, backend_ip_be))?;
+    Some(backend_port_be(&f, &backend, port_be))
+}
+
+/// The id of the backend with this address in a list, or 0.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn member_at<T: Tables>(t: &T, list_base: u32, list_count: u32, ip_be: u32) -> u32 {
+    for index in 0..MEMBERS_SEARCHED_MAX {
+        // VERIFIER: LLVM would merge both limits into one counter, whose range the kernel loses.
+        if index >= core::hint::black_box(list_count) {
+            break;
+        }
+        let Some(id) = t.list_member(list_base.wrapping_add(index)) else { break };
+        // VERIFIER: only one path continues the loop. With two, Linux 6.18 follows every combination of them.
+        let Some(backend) = t.backend(id) else { break };
+        if backend.ip_be == ip_be {
+            return id;
+        }
+    }
+    0
+}
+
 /// The relay address stands only for the entry that all addresses share.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 fn is_at_relay(frontend: &Frontend) -> bool {

@@ -101,3 +101,42 @@ fn a_port_bound_to_loopback_leads_to_its_backend_from_that_address_only() {
     served_by(H1, AT_C1, at(H1, AT_C1));
     served_by([127, 0, 0, 2], AT_C1, at([127, 0, 0, 2], AT_C1));
 }
+
+/// Checks that a datagram for `dialled` reaches `server`, and that the reply appears to come from `dialled`.
+fn round_trip(client: &UdpSocket, dialled: SocketAddr, server: &UdpSocket) {
+    client.send_to(b"?", dialled).unwrap();
+    let (_, from) = server.recv_from(&mut [0]).unwrap();
+    server.send_to(b"!", from).unwrap();
+    assert_eq!(client.recv_from(&mut [0]).unwrap().1, dialled);
+}
+
+#[test]
+fn an_unconnected_udp_socket_keeps_each_backend_while_it_serves() {
+    let mut d = attach(0);
+    let servers = |ip| [53, 54].map(|port| server(ip, port));
+    let (old, new) = (servers(C2), servers(C1));
+    let clients: Vec<_> = (0..20).map(|_| with_timeout(UdpSocket::bind("0.0.0.0:0").unwrap())).collect();
+    for (members, servers) in [(&[ON_C2][..], &old), (&[ON_C1, ON_C2], &old), (&[ON_C1], &new), (&[ON_C2, ON_C1], &new)]
+    {
+        let frontend = d.model.frontends.get_mut(&FrontendKey::vip(VNI, ip_be(VIP_C2))).unwrap();
+        (frontend.list_base, frontend.list_count) = (d.model.lists.len() as u32, members.len() as u32);
+        d.model.lists.extend(members);
+        d.write_tables().unwrap();
+        for client in &clients {
+            round_trip(client, at(VIP_C2, 53), &servers[0]);
+            round_trip(client, at(VIP_C2, 54), &servers[1]);
+        }
+    }
+}
+
+#[test]
+fn replies_come_from_the_address_by_which_a_socket_last_reached_the_backend() {
+    let _d = attach(0);
+    let client = with_timeout(UdpSocket::bind("0.0.0.0:0").unwrap());
+    for port in [53, 54] {
+        let backend = server(C2, port);
+        for ip in [VIP_C2, VIP_C2_TOO, VIP_C2, C2, VIP_C2_TOO, C2, VIP_C2] {
+            round_trip(&client, at(ip, port), &backend);
+        }
+    }
+}
