@@ -7,6 +7,7 @@
 
 pub mod admission;
 pub mod client;
+pub(crate) mod direct;
 #[doc(hidden)]
 pub mod eviction;
 pub(crate) mod fragment;

@@ -1,7 +1,7 @@
 //! The underlay's side: what arrives at an uplink, and what leaves by it.
 
 use crate::{
-    conntrack::{self, client::Sockets, fragment},
+    conntrack::{self, client::Sockets, direct, fragment},
     lb,
     overlay::{
         ecn, mss, native, route,
@@ -57,6 +57,7 @@ pub(crate) fn arrives<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, S
         return from_tunnel(p, t, host, &flow);
     }
     if is_hosts_own(t, host, &flow) {
+        direct::reclaim(p, t, host, &flow);
         return Err(Stop::Pass);
     }
     from_outside(p, t, host, flow)
@@ -158,6 +159,10 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         }
         let sockets = if has_stage { Sockets::Unasked } else { conntrack::asked(p) };
         return published::from_client(p, t, host, &mut flow, &frontend, sockets, is_by_source && !has_stage);
+    }
+    // VERIFIER: in the IPv6 program, this call makes LLVM spill a register that was never written.
+    if W::ETHER_TYPE == ETH_IPV4 {
+        direct::reclaim(p, t, host, &flow);
     }
     to_host(p, t, host, &flow, dst)
 }
@@ -339,6 +344,9 @@ pub(crate) fn from_host_backend<W: Width, H: Hook, T: TablesOf<W>>(
     }
     let key = conntrack::key_of(host.vni, flow, KEY_REPLY);
     let entry = Addresses::<W>::conntrack(t, &key).ok_or(Stop::Pass)?;
+    if !entry.is_translated() {
+        return Err(Stop::Pass);
+    }
     undo(p, t, host, flow, &entry)?;
     mss::clamp(p, host, flow)?;
     if goes_by_ingress::<W>(host, &entry) {

@@ -179,6 +179,37 @@ fn a_backend_in_the_hosts_own_namespace_is_reached_up_the_stack_and_undone_on_th
 }
 
 #[test]
+fn a_direct_connection_to_a_host_backend_can_reuse_the_port_of_a_closed_one() {
+    const ACK: u8 = 0x10;
+    const RST: u8 = 0x04;
+    let mut d = Datapath::load();
+    let answer = tcp(H1, 9000, OUTSIDE, CLIENT_PORT).flags(SYN_ACK).numbers(7, 2);
+    d.arrives(client(H1, AT_HOST));
+    d.leaves(0, answer.clone());
+    d.arrives(client(H1, AT_HOST).flags(ACK).numbers(2, 8));
+    d.arrives(client(H1, 9000)).passed();
+    let of_open = answer.clone().flags(ACK);
+    d.leaves(0, of_open.clone()).packet(Frame { ports: (AT_HOST, CLIENT_PORT), ..of_open });
+    d.arrives(client(H1, AT_HOST).flags(RST));
+    d.arrives(client(H1, 9000)).passed();
+    d.leaves(0, answer).passed();
+}
+
+#[test]
+fn a_direct_udp_flow_to_a_host_backend_moves_the_published_one_to_another_port() {
+    let mut d = Datapath::load();
+    let key = |proto| remuda_abi::frontend::FrontendKey::published(VNI, AT_HOST.to_be(), proto);
+    d.model.frontends.insert(key(PROTO_UDP), d.model.frontends[&key(PROTO_TCP)]);
+    d.model.published.insert((PROTO_UDP, AT_HOST));
+    d.write_tables().unwrap();
+    d.arrives(udp(OUTSIDE, CLIENT_PORT, H1, AT_HOST));
+    d.arrives(udp(OUTSIDE, CLIENT_PORT, H1, 9000)).passed();
+    let moved = [Counter::PublishedLocal, Counter::FlowsCreated, Counter::PortMoved];
+    d.arrives(udp(OUTSIDE, CLIENT_PORT, H1, AT_HOST)).counters(moved);
+    d.leaves(0, udp(H1, 9000, OUTSIDE, CLIENT_PORT)).passed();
+}
+
+#[test]
 fn the_same_through_another_ingress_goes_back_there() {
     let mut d = Datapath::load();
     let outer = handed(H2, 2, HOST_ID, client(H2, AT_HOST));
