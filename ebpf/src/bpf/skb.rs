@@ -406,6 +406,10 @@ impl Hook for Skb {
         sock_tuple::has_sending_socket(self.0)
     }
     #[inline(always)]
+    fn relayed_ip_be(&self) -> u32 {
+        sock_tuple::relayed_ip_be(self.0)
+    }
+    #[inline(always)]
     fn is_udp_connected(&mut self, at: &SocketTuple) -> bool {
         sock_tuple::is_udp_connected(self.0, at)
     }

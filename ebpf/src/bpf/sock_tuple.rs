@@ -1,10 +1,12 @@
 //! Socket look-ups from a tc program.
 
+use crate::bpf::maps::PEER;
 use aya_ebpf::{
     bindings::{__sk_buff, BPF_TCP_CLOSE, bpf_sock_tuple},
-    helpers::generated::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp, bpf_tcp_sock},
+    helpers::generated::{bpf_sk_lookup_udp, bpf_sk_release, bpf_sk_storage_get, bpf_skc_lookup_tcp, bpf_tcp_sock},
 };
 use core::mem::MaybeUninit;
+use remuda_abi::{addr::RELAY_IP_BE, socket::Peer};
 use remuda_ebpf::hook::{SocketTuple, TcpSocket};
 
 /// VERIFIER: only the words the helper reads are written: LLVM would call `memset` for the zeros behind a v4 tuple.
@@ -84,5 +86,20 @@ pub fn has_sending_socket(skb: *mut __sk_buff) -> bool {
     unsafe {
         let sk = (*skb).__bindgen_anon_2.sk;
         !sk.is_null() && (*sk).state != BPF_TCP_CLOSE
+    }
+}
+
+/// See [`remuda_ebpf::hook::Hook::relayed_ip_be`].
+#[inline(always)]
+pub fn relayed_ip_be(skb: *mut __sk_buff) -> u32 {
+    // SAFETY: a live context, whose socket and its storage live as long as the packet.
+    unsafe {
+        let sk = (*skb).__bindgen_anon_2.sk;
+        if sk.is_null() {
+            return 0;
+        }
+        let map = core::ptr::from_ref(&PEER).cast_mut().cast();
+        let note = bpf_sk_storage_get(map, sk.cast(), core::ptr::null_mut(), 0).cast::<Peer>();
+        if !note.is_null() && (*note).real_ip_be == RELAY_IP_BE { (*note).dialled_ip_be } else { 0 }
     }
 }

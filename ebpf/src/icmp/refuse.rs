@@ -144,7 +144,7 @@ fn count_unserved<W: Width, H: Hook, T: TablesOf<W>>(p: &H, t: &T, host: &Host, 
     }
     let dst = Addresses::<W>::route(t, host.vni, flow.ip.dst_be);
     // A packet for the relay address gets this far only from the host.
-    if let Some(frontend) = lb::dialled(t, host, host.vni, flow, dst, true) {
+    if let Some(frontend) = lb::dialled(p, t, host, host.vni, flow, dst, true) {
         t.flow_began(frontend.traffic);
         t.flow_failed(frontend.traffic, Failure::NoBackend);
     }

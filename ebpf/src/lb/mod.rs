@@ -10,7 +10,12 @@ pub mod source;
 pub mod vip;
 
 use crate::{
-    packet::{ETH_IPV4, parse::Flow, width::Width},
+    packet::{
+        ETH_IPV4,
+        hook::Hook,
+        parse::Flow,
+        width::{V4, Width},
+    },
     tables::{Addresses, Tables, TablesOf},
 };
 use remuda_abi::{
@@ -198,7 +203,8 @@ const NO_BACKEND: Backend =
 
 /// The frontend an endpoint's packet dials: a VIP, or a published port at a host's address.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
+pub(crate) fn dialled<W: Width, H: Hook, T: TablesOf<W>>(
+    p: &H,
     t: &T,
     host: &Host,
     vni: u32,
@@ -212,6 +218,12 @@ pub(crate) fn dialled<W: Width, T: TablesOf<W>>(
     // Only the host's own stack may use the relay address: it also leads to ports that are bound to loopback.
     let is_relayed = W::ETHER_TYPE == ETH_IPV4 && W::fold(flow.ip.dst_be) == RELAY_IP_BE && is_from_host;
     let frontend = dialled_at::<W, T>(t, vni, flow, dst, is_relayed || is_host_address(dst))?;
-    let is_served = is_relayed || (is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be));
+    let is_served = if is_relayed {
+        // The port's number may have passed to a service at another address since the socket was connected.
+        let ip_be = p.relayed_ip_be();
+        ip_be == 0 || guard::answers_at::<V4>(&frontend, ip_be)
+    } else {
+        is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be)
+    };
     is_served.then_some(frontend)
 }

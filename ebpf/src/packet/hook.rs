@@ -141,6 +141,11 @@ pub trait Hook: Bytes {
     fn has_sending_socket(&self) -> bool {
         false
     }
+    /// The address that the sending UDP socket has dialled, if it was connected to the relay address instead; otherwise 0.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn relayed_ip_be(&self) -> u32 {
+        0
+    }
     /// Is there a UDP socket connected to exactly this client?
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn is_udp_connected(&mut self, _at: &SocketTuple) -> bool {

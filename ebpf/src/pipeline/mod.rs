@@ -198,7 +198,8 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
                 if let Some(new) = vip::hairpin_reply(p, t, host, from.id, flow) {
                     return to_itself(p, t, from, flow, &new);
                 }
-            } else if let Some(frontend) = lb::dialled(t, host, from.vni, flow, route, from.flags & ENDPOINT_HOST != 0)
+            } else if let Some(frontend) =
+                lb::dialled(p, t, host, from.vni, flow, route, from.flags & ENDPOINT_HOST != 0)
             {
                 vip::translate(p, t, host, from, &frontend, flow)?;
                 local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);

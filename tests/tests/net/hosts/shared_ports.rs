@@ -55,10 +55,17 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
     let ways =
         [("192.168.1.2:8080", "a"), ("192.168.1.50:8080", "b"), ("192.168.2.2:8080", "c"), ("127.0.0.1:8080", "d")];
     check(&ways)?;
+    let of_first = netns::inside(&host, || UdpSocket::bind("0.0.0.0:0"))??;
+    of_first.connect(ways[0].0)?;
 
     let private = "  a: {command: [sleep, '86400'], deploy: {placement: {constraints: ['node.hostname == h2']}}}\n";
     site.up(&format!("services:\n{private}{rest}"))?;
     wait_for("the first port is closed", limit(), || Ok(ask_tcp(&client, ways[0].0).is_err().then_some(())))?;
     check(&ways[1..])?;
+    // Any other service would answer this datagram before those that are sent after it.
+    of_first.send(b"?")?;
+    check(&ways[1..])?;
+    of_first.set_nonblocking(true)?;
+    assert!(of_first.recv(&mut [0; 64]).is_err(), "a socket of the first service has reached another");
     site.leave()
 }
