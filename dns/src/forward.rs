@@ -11,12 +11,13 @@ pub(crate) mod special;
 pub mod upstreams;
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use futures::future::FusedFuture;
 use futures::{FutureExt, StreamExt, stream};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use remuda_api::dns::DnsWay;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -28,7 +29,7 @@ use crate::forward::exchange::exchange;
 use crate::forward::health::Health;
 use crate::forward::search::candidates;
 use crate::forward::upstreams::Upstreams;
-use crate::limit::{Limit, Place};
+use crate::limit::Limit;
 use crate::stats::{Counter, Counters};
 use crate::wire::cut::cut;
 use crate::wire::heard::Heard;
@@ -45,17 +46,15 @@ pub(crate) struct Forwarder {
     cache: Cache,
     /// Queries whose answers are to be fetched anew before they end.
     due: mpsc::Sender<Vec<u8>>,
-    in_flight: Limit,
 }
 
-/// Queries waiting for upstreams at once: each holds one socket, or two once it is late, and the agent's usual 1,024 files must also do for
-/// TCP clients and everything else.
-const IN_FLIGHT_MAX: usize = 256;
-/// Of these for one asker, so that one container's storm leaves room for others.
-const IN_FLIGHT_PER_ASKER_MAX: usize = 64;
+/// Queries that are queued for upstreams or in flight. One client can have half of them: 1,000 names in both families.
+const IN_FLIGHT_MAX: u64 = 4096;
+/// A query holds up to two sockets, and the rest of the process needs as many descriptors again.
+const DESCRIPTORS_PER_QUERY: u64 = 4;
 /// For how long each is waited for, whoever else wants its place: resolvers that answer at all mostly do so within this, so
 /// that it is names whose servers are silent that give way (Unbound's `jostle-timeout` is the same).
-const PATIENCE_MIN: Duration = Duration::from_millis(200);
+pub(crate) const PATIENCE_MIN: Duration = Duration::from_millis(200);
 /// Answers fetched anew at once, beside the above.
 const REFRESHES_MAX: usize = 8;
 /// Those that wait for it; one more is not worth it, somebody will ask when it has ended.
@@ -70,18 +69,22 @@ const STALE_TIMEOUT: Duration = Duration::from_millis(1_800);
 /// The list is gone through this often while time remains.
 const ROUNDS: usize = 2;
 
+/// The limit on forwarded queries. Raises the process's descriptor limit to make room for them, as far as it may.
+pub(crate) fn in_flight_limit() -> Limit {
+    const DEFAULT_DESCRIPTORS: u64 = 1024;
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((DEFAULT_DESCRIPTORS, DEFAULT_DESCRIPTORS));
+    let wanted = hard.min(IN_FLIGHT_MAX * DESCRIPTORS_PER_QUERY);
+    let is_raised = soft < wanted && setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).is_ok();
+    let total = (if is_raised { wanted } else { soft.min(wanted) } / DESCRIPTORS_PER_QUERY) as usize;
+    Limit::new(total, total / 2, PATIENCE_MIN)
+}
+
 impl Forwarder {
     /// And the queries that [`refresh`] is to ask again.
     pub(crate) fn new(upstreams: Upstreams, ours: Vec<SocketAddr>) -> (Forwarder, mpsc::Receiver<Vec<u8>>) {
         let (due, waiting) = mpsc::channel(REFRESHES_WAITING_MAX);
-        let in_flight = Limit::new(IN_FLIGHT_MAX, IN_FLIGHT_PER_ASKER_MAX, PATIENCE_MIN);
         let (health, cache) = (Health::default(), Cache::new());
-        (Forwarder { upstreams, ours, health, cache, due, in_flight }, waiting)
-    }
-
-    /// A place among the queries in flight; `None` when there is none left, in all or for this asker.
-    pub(crate) fn admit(&self, asker: IpAddr) -> Option<Place> {
-        self.in_flight.admit(asker, Instant::now())
+        (Forwarder { upstreams, ours, health, cache, due }, waiting)
     }
 
     /// The resolvers in use, each with whether it answered when it was asked last.

@@ -1,12 +1,21 @@
 //! How much of something may be going on at once: in all, and for one asker. Who is new takes the place of who has had
 //! one for long, so that whatever takes all places shuts nobody out.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::timeout;
+
+/// A client with less than this fraction of the busiest one's places displaces it without delay.
+const MODEST_FRACTION: usize = 16;
+/// The size of one client's window in [`Place::paced`]. A resolver's default socket buffer holds about twice as many queries.
+const WINDOW: usize = 128;
+/// Slow work leaves the window after this time, so that it cannot hold up the client's queue.
+const WINDOW_TIME: Duration = Duration::from_millis(100);
 
 /// Admits up to `total_max` at once, and of these up to `per_asker_max` for each asker.
 #[derive(Debug)]
@@ -20,18 +29,16 @@ pub(crate) struct Limit {
 
 #[derive(Debug, Default)]
 struct Taken {
-    /// A few hundred at most: looked through rather than indexed.
-    places: Vec<Holder>,
+    /// Only clients that have a place.
+    clients: HashMap<IpAddr, Client>,
     last_id: u64,
 }
 
 #[derive(Debug)]
-struct Holder {
-    id: u64,
-    asker: IpAddr,
-    used: Instant,
-    /// Told when the place becomes another one's.
-    lost: Arc<Notify>,
+struct Client {
+    /// By time of last use and ID. The value is notified when the place is taken away.
+    places: BTreeMap<(Instant, u64), Arc<Notify>>,
+    window: Arc<Semaphore>,
 }
 
 impl Limit {
@@ -43,41 +50,36 @@ impl Limit {
     /// for longest; else, when all are taken, it gets that one of whoever has most.
     pub(crate) fn admit(&self, asker: IpAddr, now: Instant) -> Option<Place> {
         let mut taken = lock(&self.taken);
-        let counts = taken.counts();
-        let own = counts.get(&asker).copied().unwrap_or(0);
-        let gives_way = match counts.values().max() {
-            _ if own >= self.per_asker_max => Some(taken.oldest(|holder| holder.asker == asker)?),
-            Some(most) if taken.places.len() >= self.total_max => {
-                Some(taken.oldest(|holder| counts[&holder.asker] == *most)?)
-            }
-            _ => None,
-        };
-        if let Some(at) = gives_way {
-            if now.saturating_duration_since(taken.places[at].used) < self.kept_for {
+        let counts = || taken.clients.values().map(|client| client.places.len());
+        let own = taken.clients.get(&asker).map_or(0, |client| client.places.len());
+        if own >= self.per_asker_max || counts().sum::<usize>() >= self.total_max {
+            let is_candidate = |ip: &IpAddr| own < self.per_asker_max || *ip == asker;
+            let candidates = taken.clients.iter().filter(|(ip, _)| is_candidate(ip));
+            let oldest = candidates.filter_map(|(ip, one)| Some((one.places.len(), *one.places.keys().next()?, *ip)));
+            let (count, key, ip) = oldest.max_by_key(|(count, key, _)| (*count, std::cmp::Reverse(*key)))?;
+            if now.saturating_duration_since(key.0) < self.kept_for && own >= count / MODEST_FRACTION {
                 return None;
             }
-            taken.places.swap_remove(at).lost.notify_one();
+            taken.release(ip, key)?.notify_one();
         }
-        let lost = Arc::new(Notify::new());
         taken.last_id += 1;
-        let id = taken.last_id;
-        taken.places.push(Holder { id, asker, used: now, lost: lost.clone() });
-        Some(Place { taken: self.taken.clone(), id, lost })
+        let (key, lost) = ((now, taken.last_id), Arc::new(Notify::new()));
+        let new = || Client { places: BTreeMap::new(), window: Arc::new(Semaphore::new(WINDOW)) };
+        let client = taken.clients.entry(asker).or_insert_with(new);
+        client.places.insert(key, lost.clone());
+        Some(Place { taken: self.taken.clone(), asker, key: Mutex::new(key), lost, window: client.window.clone() })
     }
 }
 
 impl Taken {
-    /// How many places each asker has.
-    fn counts(&self) -> HashMap<IpAddr, usize> {
-        let mut counts = HashMap::new();
-        self.places.iter().for_each(|holder| *counts.entry(holder.asker).or_default() += 1);
-        counts
-    }
-
-    /// Where the one of these is that was not used for longest.
-    fn oldest(&self, is_meant: impl Fn(&Holder) -> bool) -> Option<usize> {
-        let meant = self.places.iter().enumerate().filter(|(_, holder)| is_meant(holder));
-        meant.min_by_key(|(_, holder)| holder.used).map(|(at, _)| at)
+    /// `None` if the place was already taken away.
+    fn release(&mut self, asker: IpAddr, key: (Instant, u64)) -> Option<Arc<Notify>> {
+        let client = self.clients.get_mut(&asker)?;
+        let lost = client.places.remove(&key);
+        if client.places.is_empty() {
+            self.clients.remove(&asker);
+        }
+        lost
     }
 }
 
@@ -85,16 +87,32 @@ impl Taken {
 #[derive(Debug)]
 pub(crate) struct Place {
     taken: Arc<Mutex<Taken>>,
-    id: u64,
+    asker: IpAddr,
+    key: Mutex<(Instant, u64)>,
     lost: Arc<Notify>,
+    window: Arc<Semaphore>,
 }
 
 impl Place {
     /// It is in use: others give way first.
     pub(crate) fn renew(&self, now: Instant) {
-        if let Some(holder) = lock(&self.taken).places.iter_mut().find(|holder| holder.id == self.id) {
-            holder.used = now;
+        let (mut taken, mut key) = (lock(&self.taken), lock(&self.key));
+        if let Some(client) = taken.clients.get_mut(&self.asker)
+            && let Some(lost) = client.places.remove(&key)
+        {
+            key.0 = now;
+            client.places.insert(*key, lost);
         }
+    }
+
+    /// Runs `work` when the client's window has room, so that a burst does not overflow the upstream's socket.
+    pub(crate) async fn paced<T>(&self, work: impl Future<Output = T>) -> T {
+        let (permit, mut work) = (self.window.acquire().await, pin!(work));
+        if let Ok(done) = timeout(WINDOW_TIME, &mut work).await {
+            return done;
+        }
+        drop(permit);
+        work.await
     }
 
     /// Waits until it is another one's.
@@ -105,12 +123,12 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        lock(&self.taken).places.retain(|holder| holder.id != self.id);
+        lock(&self.taken).release(self.asker, *lock(&self.key));
     }
 }
 
-fn lock(taken: &Mutex<Taken>) -> MutexGuard<'_, Taken> {
-    taken.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -132,7 +150,7 @@ mod tests {
         assert!(limit.admit(MODEST, now).is_none(), "three in all");
         drop((held, other));
         assert!(limit.admit(GREEDY, now).is_some());
-        assert!(lock(&limit.taken).places.is_empty(), "nothing is remembered about askers that wait for nothing");
+        assert!(lock(&limit.taken).clients.is_empty(), "nothing is remembered about askers that wait for nothing");
     }
 
     #[test]
@@ -151,6 +169,15 @@ mod tests {
         assert!(limit.admit(GREEDY, after(1_035)).is_some(), "its own third");
         assert_eq!(lost(), [false, false, true]);
         drop(greedy);
-        assert_eq!(lock(&limit.taken).places.len(), 2, "what was lost is not given back twice");
+        let count: usize = lock(&limit.taken).clients.values().map(|client| client.places.len()).sum();
+        assert_eq!(count, 2, "what was lost is not given back twice");
+    }
+
+    #[test]
+    fn a_client_with_few_places_does_not_wait_for_a_flood_to_age() {
+        let (limit, now) = (Limit::new(64, 64, KEPT_FOR), Instant::now());
+        let flood: Vec<_> = (0..99).filter_map(|_| limit.admit(GREEDY, now)).collect();
+        let modest: Vec<_> = (0..99).filter_map(|_| limit.admit(MODEST, now)).collect();
+        assert_eq!((flood.len(), modest.len()), (64, 3));
     }
 }

@@ -24,7 +24,8 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::answer::reply::{Reply, Transport};
 use crate::forward::upstreams::Upstreams;
-use crate::forward::{Forwarder, refresh};
+use crate::forward::{Forwarder, in_flight_limit, refresh};
+use crate::limit::Limit;
 use crate::server::sockets::{Sockets, failed};
 use crate::stats::{Counters, Stats};
 use crate::view::View;
@@ -67,12 +68,22 @@ impl Server {
 
     /// The same by these.
     pub fn serve(sockets: Vec<Sockets>, view: View, upstreams: Upstreams) -> Result<Server, StartError> {
+        Server::serve_within(sockets, view, upstreams, in_flight_limit())
+    }
+
+    pub(crate) fn serve_within(
+        sockets: Vec<Sockets>,
+        view: View,
+        upstreams: Upstreams,
+        in_flight: Limit,
+    ) -> Result<Server, StartError> {
         let addresses: Vec<SocketAddr> = sockets.iter().map(|sockets| sockets.address).collect();
         let (forwarder, due) = Forwarder::new(upstreams, addresses.clone());
         let shared = Arc::new(Shared {
             view: RwLock::new(view),
             edition: AtomicU64::new(0),
             forwarder,
+            in_flight,
             counters: Counters::default(),
             secret: Secret(rand::random()),
         });

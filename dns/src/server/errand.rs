@@ -1,6 +1,7 @@
 //! Questions that others are asked: how many at once, and what is told instead when there is no room.
 
 use std::net::IpAddr;
+use std::time::Instant;
 
 use crate::answer::reply::Transport;
 use crate::forward::cache::Stale;
@@ -57,7 +58,7 @@ impl Shared {
                 },
             },
         };
-        match self.forwarder.admit(asker) {
+        match self.in_flight.admit(asker, Instant::now()) {
             Some(place) => Begun::Errand(Errand { subject, place }),
             None => {
                 self.counters.add(Counter::ForwardOverLimit);
@@ -79,7 +80,7 @@ impl Shared {
             }
         };
         let told = tokio::select! {
-            told = asked => told,
+            told = place.paced(asked) => told,
             () = place.lost() => {
                 self.counters.add(Counter::ForwardGaveWay);
                 self.instead(stale.as_ref(), query, transport)

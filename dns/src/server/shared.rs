@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 
 use crate::answer::reply::{Reply, Transport, limit_bytes, reply};
 use crate::forward::Forwarder;
+use crate::limit::Limit;
 use crate::stats::Counters;
 use crate::view::View;
 use crate::wire::addresses::{Resolved, resolved};
@@ -20,6 +21,8 @@ pub(crate) struct Shared {
     /// Another one after every change of the view.
     pub(super) edition: AtomicU64,
     pub(crate) forwarder: Forwarder,
+    /// Limits the queries that wait for upstreams.
+    pub(super) in_flight: Limit,
     pub(crate) counters: Counters,
     pub(super) secret: Secret,
 }

@@ -33,9 +33,9 @@ pub struct Sockets {
 /// UDP sockets per address, each with its thread, between which the kernel spreads clients: one per core up to what a
 /// host's DNS can need.
 const UDP_SOCKETS_MAX: usize = 4;
-/// What may come to a socket while its thread does not run: some 2,700 questions, which the kernel counts as 768 bytes each
+/// What may come to a socket while its thread does not run: some 5,400 questions, which the kernel counts as 768 bytes each
 /// (and allows twice as much as it is told).
-const UDP_BUFFER_BYTES: usize = 1 << 20;
+const UDP_BUFFER_BYTES: usize = 2 << 20;
 /// Connections the kernel may hold for us while we are busy, of all containers together: as many as it allows by default
 /// (`net.core.somaxconn`), so that one that opens thousands at once leaves room.
 const TCP_BACKLOG: i32 = 4096;

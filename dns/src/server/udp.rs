@@ -117,9 +117,9 @@ type Ways = [u32; DnsWay::ALL.len()];
 const BATCHES_PER_TIMED: u32 = 8;
 
 /// Questions that wait for a thread at once, of up to 4 KiB each; mostly 50 bytes.
-const WAITING_MAX: usize = 2048;
-/// Of these for one asker: what is answered in some 4 ms. A program that asks for more at once has to ask again.
-pub(crate) const WAITING_PER_ASKER_MAX: usize = 512;
+const WAITING_MAX: usize = 4096;
+/// Of these for one asker: a burst of 1,000 names in both families.
+pub(crate) const WAITING_PER_ASKER_MAX: usize = 2048;
 
 /// One that waits.
 struct Question {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use crate::fixture::{APP, WEB, opt, query};
+use crate::fixture::{APP, WEB, opt, query, view};
+use crate::forward::PATIENCE_MIN;
+use crate::limit::Limit;
 use crate::server::Server;
 use crate::server::batch::BATCH;
 use crate::server::udp::WAITING_PER_ASKER_MAX;
@@ -16,6 +18,7 @@ use crate::tests::serving_tests::{
     FORWARDED, asked, exchange, framed, honest, local, read_framed, silent, start, upstream,
 };
 use crate::wire::message::A;
+use crate::{Sockets, Upstreams};
 
 const GREEDY: &str = "127.0.0.2:0";
 const MODEST: &str = "127.0.0.3:0";
@@ -28,6 +31,44 @@ fn client(server: &Server, from: &str) -> UdpSocket {
     socket
 }
 
+/// A server that forwards at most 64 queries of one client at a time.
+fn with_64_places(upstream: SocketAddr) -> Server {
+    let sockets = (0..10).find_map(|_| Sockets::open(local(0)).ok()).expect("loopback is free");
+    let limit = Limit::new(256, 64, PATIENCE_MIN);
+    Server::serve_within(vec![sockets], view(), Upstreams::fixed(vec![upstream]), limit).expect("it starts")
+}
+
+#[tokio::test]
+async fn a_burst_of_1000_external_names_is_answered_and_starves_no_other_client() {
+    const BURST: usize = 1000;
+    if !nix::unistd::geteuid().is_root() {
+        return remuda_lab::skip("only root can enlarge the socket's buffer enough");
+    }
+    let slow = tokio::net::UdpSocket::bind(local(0)).await.expect("loopback is free");
+    let server = start(vec![slow.local_addr().expect("bound")]);
+    let greedy = client(&server, GREEDY);
+    (0..BURST).for_each(|n| assert!(greedy.send(&query(&format!("{n}.example.org"), A)).is_ok()));
+    // The upstream responds to the burst only after the other client has its answer.
+    let (mut held, mut packet) = (Vec::new(), [0; 512]);
+    let mut other = std::pin::pin!(asked(&server, APP, "example.org"));
+    let mut is_other_answered = false;
+    while count(&server, &[Counter::NoError]) < BURST as u64 {
+        tokio::select! {
+            (_, records) = &mut other, if !is_other_answered => {
+                assert_eq!(records, [FORWARDED]);
+                is_other_answered = true;
+            }
+            Ok((len, from)) = slow.recv_from(&mut packet) => held.push((honest(&packet[..len]).remove(0), from)),
+            () = tokio::time::sleep(Duration::from_millis(10)) => {}
+        }
+        for (answer, to) in held.extract_if(.., |(answer, _)| is_other_answered || !answer[13].is_ascii_digit()) {
+            slow.send_to(&answer, to).await.expect("sent");
+        }
+        let lost = [Counter::ForwardOverLimit, Counter::ForwardGaveWay, Counter::ForwardFailed];
+        assert_eq!(count(&server, &lost) + count(&server, &[Counter::DropAskerOverBudget, Counter::DropNotTaken]), 0);
+    }
+}
+
 fn count(server: &Server, counters: &[Counter]) -> u64 {
     let stats = server.stats();
     counters.iter().map(|counter| stats.get(*counter)).sum()
@@ -35,11 +76,15 @@ fn count(server: &Server, counters: &[Counter]) -> u64 {
 
 #[tokio::test]
 async fn who_asks_too_much_at_once_loses_questions_and_nobody_else_does() {
+    const FLOOD: usize = WAITING_PER_ASKER_MAX + 88;
+    if !nix::unistd::geteuid().is_root() {
+        return remuda_lab::skip("only root can enlarge the socket's buffer enough");
+    }
     let server = start(Vec::new());
     let (greedy, packet) = (client(&server, GREEDY), query("web.shop", A));
     // So many that each thread has some of them, and of the greedy one's as well.
     let modest: Vec<UdpSocket> = (0..20).map(|_| client(&server, MODEST)).collect();
-    let flood = || (0..300).for_each(|_| assert!(greedy.send(&packet).is_ok()));
+    let flood = || (0..FLOOD / 2).for_each(|_| assert!(greedy.send(&packet).is_ok()));
     server.change(|_| {
         // Nobody is answered meanwhile.
         flood();
@@ -49,13 +94,12 @@ async fn who_asks_too_much_at_once_loses_questions_and_nobody_else_does() {
     for client in &modest {
         assert!(client.recv(&mut [0; 512]).is_ok_and(|len_bytes| len_bytes > packet.len()));
     }
-    // Without the right to a larger one, the socket's buffer loses some before the thread sees them.
     let lost = [Counter::DropAskerOverBudget, Counter::DropNotTaken];
-    while count(&server, &[&lost[..], &[Counter::NoError]].concat()) < 620 {
+    while count(&server, &[&lost[..], &[Counter::NoError]].concat()) < FLOOD as u64 + 20 {
         tokio::task::yield_now().await;
     }
     // A thread holds so many questions of one asker, and may have begun with a batch.
-    let (lost, too_many) = (count(&server, &lost) as usize, 600 - WAITING_PER_ASKER_MAX);
+    let (lost, too_many) = (count(&server, &lost) as usize, FLOOD - WAITING_PER_ASKER_MAX);
     assert!((too_many - BATCH..=too_many).contains(&lost), "{lost}");
     assert!(count(&server, &[Counter::DropAskerOverBudget]) > 0);
     assert_eq!(count(&server, &[Counter::DropOverload]), 0);
@@ -174,7 +218,7 @@ async fn names_that_nobody_answers_give_way_to_others_after_a_while() {
     fn mostly_silent(asked: &[u8]) -> Vec<Vec<u8>> {
         if asked[13] == b'0' { Vec::new() } else { honest(asked) }
     }
-    let server = start(vec![upstream(mostly_silent).await]);
+    let server = with_64_places(upstream(mostly_silent).await);
     let client = client(&server, GREEDY);
     for _ in 0..64 {
         client.send(&query("0.example.org", A)).expect("sent");
@@ -196,7 +240,7 @@ async fn names_that_nobody_answers_give_way_to_others_after_a_while() {
 
 #[tokio::test]
 async fn one_asker_waiting_for_a_slow_upstream_leaves_own_names_and_other_askers_alone() {
-    let server = start(vec![upstream(silent).await]);
+    let server = with_64_places(upstream(silent).await);
     let socket = tokio::net::UdpSocket::bind(local(0)).await.expect("free");
     let storm = query("example.org", A);
     let count = |counter| server.stats().get(counter);
