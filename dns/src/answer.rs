@@ -9,6 +9,8 @@
 //! | `tasks.service[.stack]` | as above | members, never the VIP; all running containers with `include_unhealthy` |
 //! | `peers.service[.stack]` | as above | all running containers, whatever their health |
 //! | `stack_service`, also after `tasks.` and the other prefixes | everyone | as `service.stack` |
+//! | `name.network` | askers on that network | as `name`, among what is attached to it |
+//! | a name with `[.<env>].rancher.internal` or `.discover.internal` | as without | the same |
 //! | a container's `hostname` or task name | its stack; else askers on one of its networks | the healthy containers with that name, else the running ones |
 //! | `_port._tcp.service[.stack]`, or `_udp` | as above | SRV: each member's own name, or the VIP's, with its address; a port by its number or name |
 //! | `_port._https.service[.stack]` | as above | HTTPS: the service's full name, where TLS is spoken at that port |

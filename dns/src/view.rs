@@ -226,6 +226,15 @@ impl View {
         at.into_iter().map(|at| &self.services[at]).filter(|service| asker.sees(service.id)).collect()
     }
 
+    pub(crate) fn is_attached(&self, service: &Service, network: &[u8]) -> bool {
+        let same_name = self.networks.get(network).and_then(|names| names.get(service.names().1.as_bytes()));
+        same_name.is_some_and(|all| all.iter().any(|at| self.services[*at].id == service.id))
+    }
+
+    pub(crate) fn service_of(&self, container: &[u8]) -> Option<&Service> {
+        self.positions.get(&self.containers.get(container)?.1).map(|at| &self.services[*at])
+    }
+
     /// Containers with this host name in the client's own stack or, if there are none, on its networks.
     pub(crate) fn containers_by_hostname(&self, asker: &Asker, hostname: &[u8]) -> Vec<&NamedContainer> {
         let is_visible = |container: &&NamedContainer| asker.sees(self.services[container.service_index].id);

@@ -83,6 +83,7 @@ pub(super) fn find<'v>(view: &'v View, asker: &Asker, labels: &[&[u8]]) -> (Foun
         [inside @ .., b"remuda", b"internal"] => (in_fleet().unwrap_or_else(|| in_zone(view, inside)), 2),
         [reversed @ .., b"in-addr", b"arpa"] => reverse::find(view, asker, reversed, reverse::OCTETS),
         [reversed @ .., b"ip6", b"arpa"] => reverse::find(view, asker, reversed, reverse::NIBBLES),
+        [.., b"rancher" | b"discover", b"internal"] => (in_fleet().unwrap_or_else(|| relative(view, labels)), 2),
         _ => (in_fleet().unwrap_or_else(|| relative(view, labels)), 1),
     }
 }

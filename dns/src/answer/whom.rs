@@ -57,6 +57,11 @@ fn bearer<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -> Option<
             _ => in_stack(view, inside).or_else(|| sidekick(view, None, inside)).or_else(|| qualified(view, inside)),
         },
         [.., b"remuda", b"internal"] => None,
+        [inside @ .., b"rancher" | b"discover", b"internal"] => {
+            let short = inside.split_last().filter(|(last, _)| ***last == *view.environment);
+            let short = short.and_then(|(_, short)| standard(view, asker, short));
+            short.or_else(|| standard(view, asker, inside)).or_else(|| docker_style(view, asker, labels))
+        }
         _ => standard(view, asker, labels).or_else(|| docker_style(view, asker, labels)),
     }
 }
@@ -84,18 +89,50 @@ fn qualified<'v, 'l>(view: &'v View, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>
     splits(before).find_map(|(part, name)| Some(Whom::Services(part, view.services_called(&name, stack)?)))
 }
 
-/// Names that Docker or Swarm resolve: services, aliases and links with dots, `STACK_SERVICE`, and host names.
+/// Names that Docker or Swarm resolve.
 fn docker_style<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
-    splits(labels).find_map(|(part, name)| {
-        match view.bare_services(asker, &name).or_else(|| view.swarm_services(&name)) {
+    let on_networks = || asker.networks.iter().find_map(|network| on_network(view, asker, network, labels));
+    without_network(view, asker, labels).or_else(on_networks)
+}
+
+/// `NAME.NETWORK`, which means only what is attached to that network.
+fn on_network<'v, 'l>(view: &'v View, asker: &Asker, network: &[u8], labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
+    let labels = strip_domain(labels, network)?;
+    let asker = Asker { networks: vec![network.into()], hidden: asker.hidden.clone(), ..Asker::default() };
+    let is_attached = |service: &Service| view.is_attached(service, network);
+    match in_asker_scope(view, &asker, labels).or_else(|| without_network(view, &asker, labels))? {
+        Whom::Container(name, _) if !view.service_of(name).is_some_and(is_attached) => None,
+        Whom::Services(_, services) if !services.iter().any(|service| is_attached(service)) => None,
+        whom => Some(whom),
+    }
+}
+
+/// The labels in front of `domain`, if the name ends with it.
+fn strip_domain<'a, 'l>(labels: &'a [&'l [u8]], domain: &[u8]) -> Option<&'a [&'l [u8]]> {
+    let mut suffix = domain.rsplit(|byte| *byte == b'.');
+    suffix.try_fold(labels, |rest, label| rest.split_last().filter(|(last, _)| **last == label).map(|(_, rest)| rest))
+}
+
+/// Swarm's `STACK_SERVICE.SLOT.ID`. The ID is not compared, so a name from before an import leads to the same replica.
+fn task<'v, 'l>(view: &'v View, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
+    const ID_BYTES: usize = 25;
+    let [name @ .., slot, id] = labels else { return None };
+    let slot = number(slot).filter(|_| id.len() == ID_BYTES)?;
+    Some(Whom::Services(Part::Replica(slot), view.swarm_services(&name.join(&b'.'))?))
+}
+
+/// Services, aliases and links with dots, `STACK_SERVICE`, host names and task names.
+fn without_network<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -> Option<Whom<'v, 'l>> {
+    splits(labels)
+        .find_map(|(part, name)| match view.bare_services(asker, &name).or_else(|| view.swarm_services(&name)) {
             Some(services) => Some(Whom::Services(part, services)),
             None if part == Part::Plain => {
                 let containers = view.containers_by_hostname(asker, &name);
                 (!containers.is_empty()).then_some(Whom::Hostname(containers))
             }
             None => None,
-        }
-    })
+        })
+        .or_else(|| task(view, labels))
 }
 
 /// Each way to read `labels` as a part followed by a name with any number of dots, the longest name first.

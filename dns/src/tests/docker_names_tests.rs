@@ -207,3 +207,42 @@ fn the_kernel_gets_no_answer_that_belongs_to_another_service() {
     assert_eq!(said(&view, WEB, "db", A), "NOERROR 10.42.1.2");
     assert_eq!((is_in_kernel(WEB), is_in_kernel(APP)), (false, true));
 }
+
+#[test]
+fn a_network_suffix_selects_what_is_attached_to_that_network() {
+    let mut fleet = fleet();
+    endpoint(&mut fleet, 12).hostname = "front".into();
+    assert_resolves(
+        &fleet,
+        &[
+            (WEB, "web.shop_default", HEALTHY_WEB),
+            (WEB, "www.shop_default", HEALTHY_WEB),
+            (WEB, "shop_web.shop_default", HEALTHY_WEB),
+            (WEB, "tasks.shop_api.shop_default", "NOERROR 10.42.1.21"),
+            (WEB, "shop-web-2.shop_default", "NOERROR 10.42.1.2"),
+            (WEB, "front.shop_default", "NOERROR 10.42.1.2"),
+            (APP, "store.backbone", "NOERROR 10.42.1.61 10.42.1.71"),
+            (APP, "store.blog_default", "forwarded"),
+            (APP, "shop_web.backbone", "forwarded"),
+            (APP, "shop-web-2.backbone", "forwarded"),
+            (WEB, "db.backbone", "forwarded"),
+        ],
+    );
+}
+
+#[test]
+fn task_names_and_rancher_suffixes_resolve() {
+    assert_resolves(
+        &fleet(),
+        &[
+            (WEB, "shop_web.2.k2x0a1b2c3d4e5f6g7h8i9j0k", "NOERROR 10.42.1.2"),
+            (WEB, "shop_web.2.k2x0a1b2c3d4e5f6g7h8i9j0k.shop_default", "NOERROR 10.42.1.2"),
+            (WEB, "web.rancher.internal", HEALTHY_WEB),
+            (APP, "web.shop.rancher.internal", HEALTHY_WEB),
+            (APP, "shop-web-2.rancher.internal", "NOERROR 10.42.1.2"),
+            (APP, "web.shop.discover.internal", HEALTHY_WEB),
+            (APP, "web.shop.default.discover.internal", HEALTHY_WEB),
+            (APP, "other.rancher.internal", "forwarded"),
+        ],
+    );
+}
