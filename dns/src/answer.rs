@@ -38,8 +38,8 @@
 //! connection at once, and the name keeps its one answer.
 //!
 //! Which foreign-looking names are ours: a stack's own name (exists, empty: RFC 8020, else a resolver that hears
-//! NXDOMAIN for `shop` may conclude that `web.shop` is gone too), everything one label below it, and below its
-//! services. Deeper names are forwarded, so that a stack called `dev` does not take `pkg.go.dev` away.
+//! NXDOMAIN for `shop` may conclude that `web.shop` is gone too), one label below its services, and the names of hidden
+//! and recently removed services. Others are forwarded, so that a stack called `dev` does not take `go.dev` away.
 
 mod cluster;
 pub(crate) mod external;

@@ -118,6 +118,7 @@ impl Server {
 
     /// From here on, queries are answered from `view`.
     pub fn publish(&self, mut view: View) {
+        view.succeed(&self.shared.view());
         // The old one goes when nobody waits any more.
         self.change(|current| std::mem::swap(current, &mut view));
     }

@@ -21,6 +21,7 @@ mod hidden;
 pub(crate) mod hostnames;
 mod links;
 pub mod manner;
+mod removed;
 mod service;
 
 pub use askers::Asker;
@@ -29,6 +30,7 @@ pub use denied::Denied;
 pub use hidden::Hidden;
 use hostnames::{Hostnames, NamedContainer};
 pub(crate) use links::{Link, is_alias};
+pub use removed::Removed;
 pub(crate) use service::{Member, Port, Service, Speaks, Web};
 
 /// A fleet's names as one host answers them.
@@ -73,6 +75,7 @@ pub struct View {
     /// In a Kubernetes cluster, every address in these networks is a client.
     pod_networks: Vec<IpNetwork>,
     pub(crate) denied: Denied,
+    removed: Removed,
 }
 
 /// Is called with the addresses in a response for an external name, before the client gets the response.
@@ -118,6 +121,7 @@ impl View {
         self.forget(was);
         let said = self.complaints.len();
         self.learn(is, local);
+        self.reserve(was.services.iter().map(|service| (service.stack.as_str(), service.name.as_str())));
         // Those of the whole are said; a thousand changes do not make them a thousand.
         self.complaints.truncate(said);
         self.generation = is.generation;

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use remuda_api::dns::AddressOrder;
 use remuda_api::spec::Protocol;
 
-use super::whom::{Part, Whom, whom};
+use super::whom::{Part, Whom, is_reserved, whom};
 use super::{cluster, reverse};
 use crate::view::hostnames;
 use crate::view::manner::Manner;
@@ -83,8 +83,8 @@ pub(super) fn find<'v>(view: &'v View, asker: &Asker, labels: &[&[u8]]) -> (Foun
         [inside @ .., b"remuda", b"internal"] => (in_fleet().unwrap_or_else(|| in_zone(view, inside)), 2),
         [reversed @ .., b"in-addr", b"arpa"] => reverse::find(view, asker, reversed, reverse::OCTETS),
         [reversed @ .., b"ip6", b"arpa"] => reverse::find(view, asker, reversed, reverse::NIBBLES),
-        [.., b"rancher" | b"discover", b"internal"] => (in_fleet().unwrap_or_else(|| relative(view, labels)), 2),
-        _ => (in_fleet().unwrap_or_else(|| relative(view, labels)), 1),
+        [.., b"rancher" | b"discover", b"internal"] => (in_fleet().unwrap_or_else(|| relative(view, asker, labels)), 2),
+        _ => (in_fleet().unwrap_or_else(|| relative(view, asker, labels)), 1),
     }
 }
 
@@ -101,14 +101,14 @@ fn in_zone<'v>(view: &'v View, inside: &[&[u8]]) -> Found<'v> {
 }
 
 /// Names without the zone that are no service's and no container's.
-fn relative<'v>(view: &'v View, labels: &[&[u8]]) -> Found<'v> {
+fn relative<'v>(view: &'v View, asker: &Asker, labels: &[&[u8]]) -> Found<'v> {
     match labels {
         [b"rancher-metadata"] | [b"rancher-metadata", b"rancher", b"internal"] if view.has_metadata => {
             Found::Addresses(view.dns_ip.into_iter().collect())
         }
         [stack] if view.has_stack(stack) => Found::Empty,
         [_, service, stack] if view.services_called(service, stack).is_some() => Found::Missing,
-        [before @ .., _, stack] if view.has_stack(stack) && Part::read(before).is_some() => Found::Missing,
+        _ if is_reserved(view, asker, labels) => Found::Missing,
         _ => Found::Foreign,
     }
 }

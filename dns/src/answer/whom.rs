@@ -66,6 +66,28 @@ fn bearer<'v, 'l>(view: &'v View, asker: &Asker, labels: &[&'l [u8]]) -> Option<
     }
 }
 
+/// Whether a name that does not resolve for `asker` must still not be forwarded: it belongs to a service that is hidden
+/// from it or was recently removed, or to a former container.
+pub(super) fn is_reserved(view: &View, asker: &Asker, labels: &[&[u8]]) -> bool {
+    let is_hidden = || bearer(view, &Asker { hidden: None, ..asker.clone() }, labels).is_some();
+    let rancher = [b"rancher.internal".as_slice(), b"discover.internal"].into_iter();
+    let mut domains = rancher.chain(asker.networks.iter().map(|network| &**network));
+    let short = domains.find_map(|domain| strip_domain(labels, domain)).unwrap_or(labels);
+    let in_own_stack = |name: &[u8]| asker.stack.as_deref().map(|stack| [name, stack].join(&b'.'));
+    let is_removed = |name: &[u8]| view.is_removed(name) || in_own_stack(name).is_some_and(|own| view.is_removed(&own));
+    asker.hidden.is_some() && is_hidden()
+        || !view.removed().is_empty() && splits(short).any(|(_, name)| is_removed(&name))
+        || is_former_container(view, short)
+}
+
+/// `STACK-SERVICE-N.STACK`, where the service exists or was recently removed.
+fn is_former_container(view: &View, labels: &[&[u8]]) -> bool {
+    let [container, stack] = *labels else { return false };
+    let rest = container.strip_prefix(stack).and_then(|rest| rest.strip_prefix(b"-")).unwrap_or_default();
+    let Some(service) = rest.iter().rposition(|byte| *byte == b'-').map(|end| &rest[..end]) else { return false };
+    view.services_called(service, stack).is_some() || view.is_removed(&[service, stack].join(&b'.'))
+}
+
 /// Whether the name is ours only as an alias, service name or host name with dots, such as `mail.example.com`. The
 /// same name can exist in the public DNS.
 pub(crate) fn overlaps_public_name(view: &View, asker: &Asker, labels: &[&[u8]]) -> bool {
@@ -180,7 +202,7 @@ fn sidekick<'v, 'l>(view: &'v View, asker: Option<&Asker>, labels: &[&'l [u8]]) 
 
 impl<'l> Part<'l> {
     /// `None`: nothing that every service could have.
-    pub(super) fn read(before: &[&'l [u8]]) -> Option<Part<'l>> {
+    fn read(before: &[&'l [u8]]) -> Option<Part<'l>> {
         match before {
             [] => Some(Part::Plain),
             [b"vip"] => Some(Part::Vip),

@@ -87,7 +87,7 @@ mod tests {
         let way = |name: &str, kind: &str| server.trace(ip(WEB), name, kind).expect("known").way;
         assert_eq!(way("web", "A"), DnsWay::Ready);
         assert_eq!(way("web", "TXT"), DnsWay::Full);
-        assert_eq!(way("nope.shop", "A"), DnsWay::Full);
+        assert_eq!(way("nope.web.shop", "A"), DnsWay::Full);
         assert_eq!(way("localhost", "A"), DnsWay::Ready);
         assert_eq!(way("example.com", "A"), DnsWay::Forwarded);
         assert!(matches!(server.trace(ip(STRANGER), "web", "A"), Err(ResolveError::UnknownAsker(_))));

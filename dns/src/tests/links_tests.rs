@@ -38,7 +38,7 @@ fn a_link_is_seen_by_the_consumer_alone_in_every_form_and_before_other_names() {
             (HOST, "mysql", A, "forwarded"),
             (VAULT, "mysql", A, "NXDOMAIN"),
             (VAULT, "api", A, "NOERROR 10.43.0.2"),
-            (WEB, "mysql.shop", A, "NXDOMAIN [SOA of shop.]"),
+            (WEB, "mysql.shop", A, "forwarded"),
         ],
     );
 }

@@ -118,7 +118,7 @@ fn containers_are_found_by_their_own_names_from_everywhere_while_they_serve() {
         (APP, "shop-web-2.shop.default.remuda.internal", A, "NOERROR 10.42.1.2"),
         (APP, "shop-web-2.default.remuda.internal", A, "NOERROR 10.42.1.2"),
         (APP, "shop-web-4.shop", A, "NOERROR [SOA of shop.]"),
-        (APP, "shop-web-2.blog", A, "NXDOMAIN [SOA of blog.]"),
+        (APP, "shop-web-2.blog", A, "forwarded"),
     ]);
 }
 
@@ -143,10 +143,9 @@ fn an_existing_name_with_nothing_to_give_is_no_data_and_never_no_such_name() {
 }
 
 #[test]
-fn what_does_not_exist_in_our_zone_or_in_a_stack_is_no_such_name_and_is_not_forwarded() {
+fn what_does_not_exist_in_our_zone_or_below_a_service_is_no_such_name_and_is_not_forwarded() {
     assert_said(&[
-        (WEB, "nope.shop", A, "NXDOMAIN [SOA of shop.]"),
-        (WEB, "vip.nope.shop", A, "NXDOMAIN [SOA of shop.]"),
+        (WEB, "shop-web-9.shop", A, "NXDOMAIN [SOA of shop.]"),
         (WEB, "nope.web.shop", A, "NXDOMAIN [SOA of shop.]"),
         (WEB, "nope.shop.default.remuda.internal", A, "NXDOMAIN [SOA of remuda.internal.]"),
         (WEB, "web.nope.default.remuda.internal", A, "NXDOMAIN [SOA of remuda.internal.]"),
@@ -161,6 +160,8 @@ fn all_other_names_are_forwarded_but_never_for_containers_on_internal_networks()
         (WEB, "example.org", A, "forwarded"),
         (WEB, "intranet", A, "forwarded"),
         (WEB, "metadata.google.internal", A, "forwarded"),
+        (WEB, "example.shop", A, "forwarded"),
+        (WEB, "_sip._tcp.example.shop", A, "forwarded"),
         (WEB, "pkg.go.shop", A, "forwarded"),
         (WEB, "example.web", A, "forwarded"),
         (WEB, "", NS, "forwarded"),
@@ -381,4 +382,33 @@ fn each_order_of_four_members_is_equally_likely_over_30000_answers() {
     let chi_square: f64 = seen.values().map(|count| (count - expected).powi(2) / expected).sum();
     assert_eq!(seen.len(), 24);
     assert!(chi_square < 49.7, "chi-square {chi_square} with 23 degrees of freedom exceeds the 0.1 % point");
+}
+
+#[test]
+fn the_names_of_a_removed_service_are_not_forwarded_until_their_reservation_ends() {
+    let (before, mut after) = (assignment(), assignment());
+    after.services.retain(|service| service.id != 1 && service.stack != "crm");
+    after.endpoints.retain(|endpoint| ![1, 7].contains(&endpoint.service_id));
+    let (mut changed, mut rebuilt) = (view(), View::build(&after, &Local::default()));
+    changed.change(&before, &after, &Local::default());
+    rebuilt.succeed(&view());
+    let names = [
+        "web",
+        "tasks.web",
+        "web.shop",
+        "vip.web.shop",
+        "shop_web",
+        "shop-web-2.shop",
+        "web.shop_default",
+        "store.crm",
+    ];
+    for mut view in [changed, rebuilt] {
+        for name in names {
+            assert!(said(&view, WEB, name, A).starts_with("NXDOMAIN"), "{name}");
+        }
+        assert_eq!(said(&view, WEB, "example.crm", A), "forwarded");
+        let expired = view.removed().keys().map(|name| (name.clone(), 1)).collect();
+        view.set_removed(std::sync::Arc::new(expired));
+        assert_eq!(said(&view, WEB, "web.shop", A), "forwarded");
+    }
 }

@@ -29,7 +29,7 @@ fn no_name_of_a_hidden_service_resolves() {
     let full = ["shop-vault-1.shop", "vault.shop.default.remuda.internal", "shop-vault-1.default.remuda.internal"];
     for (name, kind) in names.into_iter().chain(full).map(|name| (name, A)).chain([(reverse.as_str(), PTR)]) {
         let answer = said(&view, WEB, name, kind);
-        assert!(answer.starts_with("NXDOMAIN") || answer == "forwarded", "{name}: {answer}");
+        assert!(answer.starts_with("NXDOMAIN"), "{name}: {answer}");
         assert!(said(&view, VAULT, name, kind).starts_with("NOERROR"), "{name}");
     }
     assert!(said(&view, "192.0.2.1", "vault.shop", A).starts_with("NOERROR"), "the host sees everything");

@@ -53,7 +53,7 @@ fn an_empty_answer_says_why_to_those_who_ask_with_edns() {
         (WEB, "web", AAAA, None),
         (WEB, "web", A, None),
         (WEB, "shop", A, None),
-        (WEB, "nope.shop", A, None),
+        (WEB, "nope.web.shop", A, None),
     ] {
         let answer = answered(&view(), asker, &query_options(name, kind, &[UNKNOWN]));
         assert_eq!(why(&answer), expected.map(|(code, text)| (code, text.to_owned())), "{asker} asks {name}");
@@ -81,7 +81,7 @@ fn a_cookie_of_a_length_that_none_has_is_a_format_error() {
 async fn every_answer_has_the_clients_cookie_and_ours_whoever_knew_it_and_whatever_was_sent_before() {
     let server = start(vec![upstream(honest).await]);
     let made_up = [b"clients!", &[9; 16][..]].concat();
-    for name in ["web.shop", "nope.shop", "example.org", "example.org", "printer.local"] {
+    for name in ["web.shop", "nope.web.shop", "example.org", "example.org", "printer.local"] {
         for sent in [COOKIE.1, &made_up] {
             let bytes = exchange(&server, &query_options(name, A, &[(10, sent), UNKNOWN])).await;
             let cookie = option(&bytes, 10).expect("a cookie");

@@ -42,7 +42,7 @@ fn numbers_that_no_replica_has_do_not_exist_and_leave_the_fleet_for_nobody() {
             (WEB, "02.web.shop", A, "NXDOMAIN [SOA of shop.]"),
             (WEB, "+2.web.shop", A, "NXDOMAIN [SOA of shop.]"),
             (WEB, "4294967298.web.shop", A, "NXDOMAIN [SOA of shop.]"),
-            (WEB, "1.nope.shop", A, "NXDOMAIN [SOA of shop.]"),
+            (WEB, "1.nope.shop", A, "forwarded"),
             (APP, "2.web", A, "forwarded"),
             (WEB, "2.example", A, "forwarded"),
         ],

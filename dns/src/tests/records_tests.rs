@@ -80,7 +80,7 @@ fn ports_that_no_record_tells_of_do_not_exist_and_those_that_do_have_srv_records
             (WEB, "_080._tcp.web", SRV, "NXDOMAIN [SOA of web.]"),
             (WEB, "_65616._tcp.web", SRV, "NXDOMAIN [SOA of web.]"),
             (WEB, "_http._tcp.web.shop", SRV, "NXDOMAIN [SOA of shop.]"),
-            (WEB, "_80._tcp.nope.shop", SRV, "NXDOMAIN [SOA of shop.]"),
+            (WEB, "_80._tcp.nope.shop", SRV, "forwarded"),
             (VAULT, "_1._tcp.web.shop.default.remuda.internal", SRV, "NXDOMAIN [SOA of remuda.internal.]"),
             (WEB, "_80._tcp.web", A, "NOERROR [SOA of web.]"),
             (WEB, "_tcp.web", A, "NOERROR [SOA of web.]"),

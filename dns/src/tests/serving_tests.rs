@@ -50,7 +50,7 @@ async fn dig_understands_every_answer() {
         (&["idle.shop"], &["ANSWER: 0", "EDE: 0 (Other): (no member of this service is healthy)"]),
         (&["web.shop", "+tcp"], &["status: NOERROR", "ANSWER: 3", "(TCP)"]),
         (&["WEB.Shop", "AAAA"], &["status: NOERROR", "ANSWER: 0", "AUTHORITY: 1", "dns.remuda.internal."]),
-        (&["nope.shop"], &["status: NXDOMAIN", "AUTHORITY: 1"]),
+        (&["nope.web.shop"], &["status: NXDOMAIN", "AUTHORITY: 1"]),
         (&["-x", WEB], &["status: NOERROR", "shop-web-1.shop.default.remuda.internal."]),
         (&["web.shop", "ANY"], &["status: NOERROR", "HINFO"]),
         (&["web.shop", "AXFR"], &["Transfer failed"]),
