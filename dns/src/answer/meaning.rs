@@ -134,7 +134,11 @@ fn part_of<'v>(view: &View, part: Part, services: &[&'v Service]) -> Found<'v> {
         (Part::Plain, _) => {
             let listed = Listed::new(services, Service::plain);
             let is_served = !listed.members.is_empty();
-            Found::Members(if is_served { listed } else { Listed::new(services, |service| &service.spare) })
+            Found::Members(if is_served {
+                balanced(view, services, listed)
+            } else {
+                Listed::new(services, |service| &service.spare)
+            })
         }
         (Part::Vip, _) => addresses(services, |service| service.vip.as_slice()),
         (Part::Tasks, _) => distinct(services.iter().flat_map(|service| service.tasks())),
@@ -160,6 +164,20 @@ fn part_of<'v>(view: &View, part: Part, services: &[&'v Service]) -> Found<'v> {
                 origins => Found::Origins(origins),
             }
         }
+    }
+}
+
+/// With IPv6, `getaddrinfo` sorts addresses by their common prefix with the client's (RFC 6724, rule 9), which undoes the
+/// shuffle. Several containers are therefore answered by their VIP or, if they have no common one, by one of them.
+fn balanced<'v>(view: &View, services: &[&'v Service], listed: Listed<'v>) -> Listed<'v> {
+    let is_sorted_by_clients = listed.members.len() > 1
+        && listed.members.iter().any(|member| view.in_prefix6(member.ip).is_some())
+        && listed.manner.is_only_order()
+        && !services.iter().all(|service| service.insists_on_list);
+    match services {
+        _ if !is_sorted_by_clients => listed,
+        [Service { vip: Some(vip), .. }] => Listed { members: vec![vip], ..listed },
+        _ => Listed { manner: Manner { limit: 1, ..listed.manner }, ..listed },
     }
 }
 

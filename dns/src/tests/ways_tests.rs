@@ -16,7 +16,7 @@ use remuda_abi::{
     host::Host,
     stage::Stage,
 };
-use remuda_api::assignment::{Assignment, ServicePort};
+use remuda_api::assignment::{Assignment, ServiceDns, ServicePort};
 use remuda_ebpf::{host::Frame, model::Model, stages::stage, verdict::Verdict};
 use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
@@ -42,6 +42,10 @@ fn fleet(prefix6: &str) -> Assignment {
     fleet.fleet.as_mut().expect("it has one").overlay_prefix6 = prefix6.into();
     let port = ServicePort { protocol: "tcp".into(), target: 8443, name: "https".into(), ..ServicePort::default() };
     fleet.services[0].ports = vec![port];
+    // With IPv6, `all` would otherwise have one random address, and two answers could not be compared.
+    for service in &mut fleet.services[..2] {
+        service.dns = Some(ServiceDns { order: "shuffle".into(), ..ServiceDns::default() });
+    }
     fleet.containers[0].ip = ASKER.to_string();
     fleet.containers[0].links = vec![link("mysql", "blog/db"), link("idle", "shop/web")];
     fleet.services.push(alias(90, "shop/all", &["shop/web", "shop/api"]));

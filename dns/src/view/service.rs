@@ -19,6 +19,8 @@ pub(crate) struct Service {
     stack: Box<str>,
     pub(crate) vip: Option<Member>,
     pub(crate) answers_vip: bool,
+    /// It has `endpoint_mode: dnsrr`, so its name lists the containers in a fleet with IPv6 too.
+    pub(crate) insists_on_list: bool,
     /// Those that serve, each address once, in endpoint order; of an external service, what it leads to.
     pub(crate) members: Vec<Member>,
     /// Where it has a last resort: those that do not serve and run, as far as the fleet's records say. What this host knows
@@ -201,6 +203,7 @@ impl View {
             stack: record.stack.to_ascii_lowercase().into(),
             vip,
             answers_vip: record.endpoint_mode == "vip",
+            insists_on_list: record.dns.as_ref().is_some_and(|asked| !asked.order.is_empty()),
             members,
             spare: Vec::new(),
             // Those of a service that leaves are on their way out.

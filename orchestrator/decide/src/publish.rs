@@ -185,7 +185,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         wakes: crate::scaling::idle::holds_connections(state, service),
         counts_connections: service.wakes()
             || service.spec.autoscale.as_ref().is_some_and(|autoscale| autoscale.connections.is_some()),
-        dns: ServiceDns::told(&service.spec.dns),
+        dns: service_dns(&service.spec),
         links: external
             .services
             .iter()
@@ -255,6 +255,15 @@ fn staying_ports(state: &State) -> BTreeMap<u16, Vec<&PortSpec>> {
 fn has_successor(state: &State, staying: &BTreeMap<u16, Vec<&PortSpec>>, port: &PortSpec) -> bool {
     let others = port.published.and_then(|number| staying.get(&number));
     others.is_some_and(|others| others.iter().any(|other| crate::stack::declare::ports::overlap(state, port, other)))
+}
+
+/// An explicit order makes the name list the containers even in a fleet with IPv6, which is what `dnsrr` asks for.
+fn service_dns(spec: &ServiceSpec) -> Option<ServiceDns> {
+    let dns = ServiceDns::told(&spec.dns);
+    match spec.endpoint_mode {
+        EndpointMode::List => Some(ServiceDns { order: spec.dns.order.name().into(), ..dns.unwrap_or_default() }),
+        EndpointMode::Inherit | EndpointMode::Vip => dns,
+    }
 }
 
 /// A balancer has no endpoints to list: its name is its VIP's.

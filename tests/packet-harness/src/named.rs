@@ -6,7 +6,7 @@ use remuda_abi::{
     counter::Counter,
     names::{map, program},
 };
-use remuda_api::assignment::{Assignment, Attachment, Container, Endpoint, Environment, Fleet, Service};
+use remuda_api::assignment::{Assignment, Attachment, Container, Endpoint, Environment, Fleet, Service, ServiceDns};
 use remuda_dns::{
     Local, View,
     prepared::{Scopes, zone},
@@ -39,6 +39,7 @@ fn fleet() -> Assignment {
         endpoint_mode: mode.into(),
         vip: format!("10.43.0.{id}"),
         networks: networks(&format!("{stack}_default"), &["nick"]),
+        dns: Some(ServiceDns { order: "shuffle".into(), ..ServiceDns::default() }),
         ..Service::default()
     };
     let endpoint = |id, service_id, ip: Ip| Endpoint {

@@ -11,6 +11,9 @@ const STACK: &str = "services:
   web:
     command: [sleep, '86400']
     deploy: {replicas: 2}
+  listed:
+    command: [sleep, '86400']
+    deploy: {replicas: 2, endpoint_mode: dnsrr}
   client:
     command: [sleep, '86400']
 ";
@@ -38,7 +41,9 @@ fn names_answer_ipv6_addresses_that_lead_to_containers_and_vips() {
     let client = fleet.netns("six-client-1").unwrap();
     let mut wanted: Vec<Ipv6Addr> = webs.iter().map(|c| wide(text(c, "ip"))).collect();
     wanted.sort();
-    assert_eq!(aaaa(&client, "web"), wanted);
+    assert_eq!(aaaa(&client, "tasks.web"), wanted);
+    assert_eq!(aaaa(&client, "web"), aaaa(&client, "vip.web"));
+    assert_eq!(aaaa(&client, "listed").len(), 2);
     let port80 = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 80));
     let start = |c: &&serde_json::Value| Mirror::start(&fleet.netns(text(c, "name")).unwrap(), text(c, "name"), port80);
     let _mirrors: Vec<Mirror> = webs.iter().map(|c| start(c).unwrap()).collect();
