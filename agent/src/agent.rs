@@ -252,9 +252,12 @@ async fn parts(
     let host_ips = uplinks.frontend_ips.iter().map(|ip| IpAddr::V4(*ip)).collect();
     let names =
         Names::new(host_ips, node_id).kept(&options.data_dir).with_zone(zone).with_policy(kernel.policy_maps()?);
+    let runtimes = Arc::new(runtimes);
+    let of_containers = Arc::downgrade(&runtimes);
+    let names = names.with_namespaces(Arc::new(move |name: &str| of_containers.upgrade()?.namespace(name)));
     Ok(Parts {
         kernel: Arc::new(Mutex::new(Some(kernel))),
-        runtimes: Arc::new(runtimes),
+        runtimes,
         names: Arc::new(Mutex::new(names)),
         problems,
         freshness,

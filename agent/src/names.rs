@@ -17,7 +17,7 @@ use remuda_api::dns::{DnsTrace, DnsWay};
 use remuda_api::link::{ContainerStatus, DnsOrder};
 use remuda_api::resource::DnsAnswer;
 use remuda_dns::external::Zone;
-use remuda_dns::view::{Denied, Hidden};
+use remuda_dns::view::{Denied, Hidden, Namespaces};
 use remuda_dns::{Local, Server, Sockets, Stats, Trace, Upstreams, View};
 
 use self::keeper::Keeper;
@@ -52,6 +52,8 @@ pub struct Names {
     denied: Denied,
     /// Gets the addresses of external names.
     policy: Option<Arc<PolicyMaps>>,
+    /// Finds the containers from which their own resolvers are queried.
+    namespaces: Namespaces,
 }
 
 /// The kernel's part.
@@ -97,6 +99,7 @@ impl Names {
             hidden: Hidden::new(),
             denied: Denied::default(),
             policy: None,
+            namespaces: Arc::new(|_: &str| None),
         }
     }
 
@@ -113,6 +116,11 @@ impl Names {
     /// Also adds the addresses of external names to the rules that name them.
     pub(crate) fn with_policy(self, maps: Arc<PolicyMaps>) -> Names {
         Names { policy: Some(maps), ..self }
+    }
+
+    /// Also serves containers that have their own resolvers.
+    pub(crate) fn with_namespaces(self, namespaces: Namespaces) -> Names {
+        Names { namespaces, ..self }
     }
 
     /// Serves these containers of the CNI plugin, from the next [`Names::publish`] on. A change rebuilds the zone.
@@ -144,6 +152,7 @@ impl Names {
         let mut view = View::build(&told.assignment(), local);
         view.deny(&self.denied);
         view.hide(&self.hidden);
+        view.find_namespaces(self.namespaces.clone());
         if let Some(maps) = self.policy.clone() {
             view.observe(Arc::new(move |names: &[String], ips: &[IpAddr], ttl_s| maps.resolved(names, ips, ttl_s)));
         }

@@ -6,6 +6,7 @@
 pub(crate) mod cache;
 pub(crate) mod exchange;
 pub(crate) mod health;
+pub(crate) mod origin;
 pub(crate) mod search;
 pub(crate) mod special;
 pub mod upstreams;
@@ -27,6 +28,7 @@ use crate::answer::why;
 use crate::forward::cache::{Cache, Stale};
 use crate::forward::exchange::exchange;
 use crate::forward::health::Health;
+use crate::forward::origin::Origin;
 use crate::forward::search::candidates;
 use crate::forward::upstreams::Upstreams;
 use crate::limit::Limit;
@@ -40,6 +42,7 @@ use crate::wire::question::{Query, read};
 /// Asks upstreams on behalf of clients.
 pub(crate) struct Forwarder {
     upstreams: Upstreams,
+    origin: Origin,
     /// Our own listeners, which must never be asked.
     ours: Vec<SocketAddr>,
     health: Health,
@@ -66,6 +69,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_200);
 pub(crate) const TOTAL_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// The same while there is an old answer to fall back on (RFC 8767, 5).
 const STALE_TIMEOUT: Duration = Duration::from_millis(1_800);
+/// The cache of a container with its own resolvers, which holds about 2,500 names.
+const CONTAINER_CACHE_BYTES: u64 = 1 << 20;
 /// The list is gone through this often while time remains.
 const ROUNDS: usize = 2;
 
@@ -84,7 +89,22 @@ impl Forwarder {
     pub(crate) fn new(upstreams: Upstreams, ours: Vec<SocketAddr>) -> (Forwarder, mpsc::Receiver<Vec<u8>>) {
         let (due, waiting) = mpsc::channel(REFRESHES_WAITING_MAX);
         let (health, cache) = (Health::default(), Cache::new());
-        (Forwarder { upstreams, ours, health, cache, due }, waiting)
+        (Forwarder { upstreams, origin: Origin::Host, ours, health, cache, due }, waiting)
+    }
+
+    /// For one container's own resolvers. It does not refresh its cache ahead of time.
+    pub(crate) fn of_container(servers: Vec<SocketAddr>, origin: Origin) -> Forwarder {
+        let (forwarder, _) = Forwarder::new(Upstreams::fixed(servers), Vec::new());
+        Forwarder { origin, cache: Cache::with_size(CONTAINER_CACHE_BYTES), ..forwarder }
+    }
+
+    pub(crate) fn is_hosts(&self) -> bool {
+        matches!(self.origin, Origin::Host)
+    }
+
+    /// Whether the upstreams are queried for a special-use zone. A container's own resolvers always are.
+    fn serves(&self, zone: &str) -> bool {
+        !self.is_hosts() || self.upstreams.serve(zone, &self.ours)
     }
 
     /// The resolvers in use, each with whether it answered when it was asked last.
@@ -95,12 +115,12 @@ impl Forwarder {
 
     /// The names that `query` may mean if it is a bare one, where this host searches ([`crate::forward::search`]).
     pub(crate) fn candidates(&self, query: &Query) -> Option<Vec<String>> {
-        candidates(query, || self.upstreams.searched(&self.ours))
+        candidates(query, || self.upstreams.searched(&self.ours)).filter(|_| self.is_hosts())
     }
 
     /// Where the answer to `query` would come from now.
     pub(crate) fn way(&self, query: &Query) -> DnsWay {
-        match special::answer(query, |zone| self.upstreams.serve(zone, &self.ours)) {
+        match special::answer(query, |zone| self.serves(zone)) {
             Some(_) => DnsWay::Full,
             None if self.candidates(query).is_some_and(|names| names.is_empty()) => DnsWay::Full,
             None if self.cache.holds(query, Instant::now()) => DnsWay::Remembered,
@@ -116,7 +136,7 @@ impl Forwarder {
         transport: Transport,
         counters: &Counters,
     ) -> Result<Told, Option<Stale>> {
-        if let Some(answer) = special::answer(query, |zone| self.upstreams.serve(zone, &self.ours)) {
+        if let Some(answer) = special::answer(query, |zone| self.serves(zone)) {
             counters.add(Counter::ForwardNever);
             return Ok(write(query, &answer, 0, limit_bytes(query, transport)).into());
         }
@@ -200,13 +220,13 @@ impl Forwarder {
         last_resort: &mut Option<Heard>,
     ) -> Option<Heard> {
         let best = *upstreams.first()?;
-        let mut first = pin!(exchange(query, best, counters).fuse());
+        let mut first = pin!(exchange(query, &self.origin, best, counters).fuse());
         for (turn, &upstream) in upstreams.iter().cycle().take(upstreams.len() * ROUNDS).enumerate() {
             let began = Instant::now();
             let attempt = async {
                 tokio::select! {
                     said = &mut first => (best, said),
-                    said = exchange(query, upstream, counters), if turn > 0 => (upstream, said),
+                    said = exchange(query, &self.origin, upstream, counters), if turn > 0 => (upstream, said),
                 }
             };
             let (who, said) =

@@ -82,11 +82,13 @@ impl Server {
         let shared = Arc::new(Shared {
             view: RwLock::new(view),
             edition: AtomicU64::new(0),
-            forwarder,
+            forwarder: Arc::new(forwarder),
+            own_forwarders: RwLock::default(),
             in_flight,
             counters: Counters::default(),
             secret: Secret(rand::random()),
         });
+        shared.update_forwarders(&shared.view());
         let are_kept = sockets.iter().any(|sockets| sockets.are_kept);
         let (mut threads, mut tasks) = (udp::Threads::new(are_kept), JoinSet::new());
         let (forwards, waiting) = mpsc::unbounded_channel();
@@ -128,6 +130,7 @@ impl Server {
     pub fn change(&self, change: impl FnOnce(&mut View)) {
         let mut view = self.shared.view.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut view);
+        self.shared.update_forwarders(&view);
         self.shared.edition.fetch_add(1, Ordering::Release);
     }
 

@@ -22,6 +22,7 @@ pub(crate) mod hostnames;
 mod links;
 pub mod manner;
 mod removed;
+mod resolvers;
 mod service;
 
 pub use askers::Asker;
@@ -31,6 +32,8 @@ pub use hidden::Hidden;
 use hostnames::{Hostnames, NamedContainer};
 pub(crate) use links::{Link, is_alias};
 pub use removed::Removed;
+pub use resolvers::Namespaces;
+pub(crate) use resolvers::OwnResolvers;
 pub(crate) use service::{Member, Port, Service, Speaks, Web};
 
 /// A fleet's names as one host answers them.
@@ -76,6 +79,9 @@ pub struct View {
     pod_networks: Vec<IpNetwork>,
     pub(crate) denied: Denied,
     removed: Removed,
+    /// By the address of the container.
+    pub(crate) own_resolvers: HashMap<IpAddr, OwnResolvers>,
+    pub(crate) namespaces: Option<Namespaces>,
 }
 
 /// Is called with the addresses in a response for an external name, before the client gets the response.

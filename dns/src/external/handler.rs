@@ -70,7 +70,8 @@ impl Handler {
         let Some(shared) = self.zone.shared() else { return error(request, ResponseCode::ServFail, NOT_READY) };
         let transport = if request.protocol() == Protocol::Udp { Transport::Udp } else { Transport::Tcp };
         let told = respond(&shared.view(), &query, self.server_ip, limit_bytes(&query, transport), rand::random());
-        let Ok(mut message) = Message::from_vec(&shared.finish(told, client, &query, transport)) else {
+        let Ok(mut message) = Message::from_vec(&shared.finish(&shared.forwarder, told, client, &query, transport))
+        else {
             return error(request, ResponseCode::ServFail, &[]);
         };
         message.metadata.recursion_available = false;

@@ -36,7 +36,11 @@ const LAST_PART: u32 = 10;
 
 impl Cache {
     pub(crate) fn new() -> Cache {
-        Cache { answers: quick_cache::sync::Cache::with_weighter(ANSWERS_PER_LOCKS, BYTES_MAX, InBytes) }
+        Cache::with_size(BYTES_MAX)
+    }
+
+    pub(crate) fn with_size(bytes: u64) -> Cache {
+        Cache { answers: quick_cache::sync::Cache::with_weighter(ANSWERS_PER_LOCKS, bytes, InBytes) }
     }
 
     /// The answer to `query`, if it still holds at `now`; else the one that held until not too long before.

@@ -6,11 +6,13 @@
 //! would be lacking, they are asked again over TCP.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 
+use nix::sys::socket::SockType;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, UdpSocket};
 
+use crate::forward::origin::Origin;
 use crate::stats::{Counter, Counters};
 use crate::wire::heard::{Heard, rcode};
 use crate::wire::message::{HEADER_BYTES, Rcode, add_opt};
@@ -18,18 +20,23 @@ use crate::wire::question::Query;
 
 /// One attempt. What is cut is fetched over TCP, however the client came: it is kept for others, and a part of it is more than
 /// most resolvers send with that word.
-pub(crate) async fn exchange(query: &Query<'_>, upstream: SocketAddr, counters: &Counters) -> io::Result<Heard> {
+pub(crate) async fn exchange(
+    query: &Query<'_>,
+    origin: &Origin,
+    upstream: SocketAddr,
+    counters: &Counters,
+) -> io::Result<Heard> {
     let mut asked = outgoing(query, true);
-    let mut answer = exchange_udp(&asked, query, upstream, counters).await?;
+    let mut answer = exchange_udp(&asked, query, origin, upstream, counters).await?;
     if query.edns.is_some() && rcode(&answer) == Rcode::FormErr as u8 {
         asked = outgoing(query, false); // it knows no EDNS (RFC 6891, 7)
-        answer = exchange_udp(&asked, query, upstream, counters).await?;
+        answer = exchange_udp(&asked, query, origin, upstream, counters).await?;
     }
     let said = question(&answer, query).ok_or(io::ErrorKind::InvalidData)?; // or it understood nothing at all
     let is_spelt_as_asked = Some(said) == question(&asked, query);
     if !is_spelt_as_asked || is_cut(&answer) {
         counters.add(if is_spelt_as_asked { Counter::UpstreamCut } else { Counter::UpstreamMisspelt });
-        answer = exchange_tcp(&asked, upstream).await?;
+        answer = exchange_tcp(&asked, origin, upstream).await?;
         if !answers(&answer, &asked, query) || is_cut(&answer) {
             return Err(io::ErrorKind::InvalidData.into()); // it will never be whole
         }
@@ -40,13 +47,13 @@ pub(crate) async fn exchange(query: &Query<'_>, upstream: SocketAddr, counters: 
 async fn exchange_udp(
     asked: &[u8],
     query: &Query<'_>,
+    origin: &Origin,
     upstream: SocketAddr,
     counters: &Counters,
 ) -> io::Result<Vec<u8>> {
     counters.add(Counter::UpstreamQueries);
-    let any: IpAddr = if upstream.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?; // the kernel draws the port at random
-    socket.connect(upstream).await?;
+    let socket = UdpSocket::from_std(origin.socket(upstream, SockType::Datagram).await?.into())?;
+    socket.connect(upstream).await?; // the kernel draws the port at random
     socket.send(asked).await?;
     let mut buffer = vec![0; UPSTREAM_BYTES_MAX];
     loop {
@@ -59,8 +66,9 @@ async fn exchange_udp(
     }
 }
 
-async fn exchange_tcp(asked: &[u8], upstream: SocketAddr) -> io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect(upstream).await?;
+async fn exchange_tcp(asked: &[u8], origin: &Origin, upstream: SocketAddr) -> io::Result<Vec<u8>> {
+    let socket = TcpSocket::from_std_stream(origin.socket(upstream, SockType::Stream).await?.into());
+    let mut stream = socket.connect(upstream).await?;
     let framed = [&(asked.len() as u16).to_be_bytes(), asked].concat();
     stream.write_all(&framed).await?;
     let len_bytes = stream.read_u16().await?;

@@ -11,6 +11,7 @@ use hickory_proto::rr::rdata::CNAME;
 use hickory_proto::rr::{Name, RData, Record};
 
 use crate::answer::reply::{Reply, Transport, limit_bytes};
+use crate::forward::Forwarder;
 use crate::server::shared::Shared;
 use crate::wire::cut::cut;
 use crate::wire::heard::rcode;
@@ -22,13 +23,14 @@ impl Shared {
     /// The answer to `query`, which means the first of `names` that exists.
     pub(crate) async fn ask_first(
         &self,
+        forwarder: &Forwarder,
         asker: IpAddr,
         query: &Query<'_>,
         names: &[String],
         transport: Transport,
     ) -> Told {
         for name in names {
-            let told = self.ask_alias(asker, query, name, transport).await;
+            let told = self.ask_alias(forwarder, asker, query, name, transport).await;
             // After a failure nobody knows whether the next one is meant.
             if rcode(&told.bytes) != Rcode::NxDomain as u8 {
                 return told;
@@ -38,11 +40,18 @@ impl Shared {
     }
 
     /// The answer to `query`, whose name leads to `alias`.
-    pub(crate) async fn ask_alias(&self, asker: IpAddr, query: &Query<'_>, alias: &str, transport: Transport) -> Told {
+    pub(crate) async fn ask_alias(
+        &self,
+        forwarder: &Forwarder,
+        asker: IpAddr,
+        query: &Query<'_>,
+        alias: &str,
+        transport: Transport,
+    ) -> Told {
         let (mut chain, mut why) = (Chain::default(), Cow::default());
         let mut next = chain.lead(None, alias);
         while let Some(name) = next {
-            next = match self.behind(asker, &name, query.kind).await {
+            next = match self.behind(forwarder, asker, &name, query.kind).await {
                 Behind::Name(target) => chain.lead(Some(&name), &target),
                 Behind::Told(told) => {
                     why = told.why;
@@ -55,13 +64,13 @@ impl Shared {
     }
 
     /// What is said of `name` here or by the upstreams.
-    async fn behind(&self, asker: IpAddr, name: &str, kind: u16) -> Behind {
+    async fn behind(&self, forwarder: &Forwarder, asker: IpAddr, name: &str, kind: u16) -> Behind {
         let Some(packet) = write_query(name, kind) else { return Behind::Told(Vec::new().into()) };
         match self.reply(asker, &packet, Transport::Tcp) {
             Reply::Send { bytes, .. } => Behind::Told(bytes.into()),
             Reply::Forward { alias: Some(target), .. } => Behind::Name(target),
             Reply::Forward { query, alias: None } => {
-                Behind::Told(self.forwarder.ask(&query, Transport::Tcp, &self.counters).await)
+                Behind::Told(forwarder.ask(&query, Transport::Tcp, &self.counters).await)
             }
             Reply::Drop(_) => Behind::Told(Vec::new().into()),
         }

@@ -1,11 +1,12 @@
 //! Questions that others are asked: how many at once, and what is told instead when there is no room.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
 use crate::answer::reply::Transport;
 use crate::forward::cache::Stale;
-use crate::forward::fit_stale;
+use crate::forward::{Forwarder, fit_stale};
 use crate::limit::Place;
 use crate::server::shared::Shared;
 use crate::stats::Counter;
@@ -17,6 +18,7 @@ use crate::wire::question::Query;
 pub(crate) struct Errand {
     subject: Subject,
     place: Place,
+    forwarder: Arc<Forwarder>,
 }
 
 /// What a question is about.
@@ -43,40 +45,41 @@ impl Shared {
     /// Looks for what is known about the name of `query`, or about `alias`, to which it leads, and for a place if it is
     /// nothing.
     pub(crate) fn begin(&self, asker: IpAddr, query: &Query, alias: Option<String>, transport: Transport) -> Begun {
+        let forwarder = self.forwarder_of(asker);
         let subject = match alias {
             Some(alias) => Subject::Alias(alias),
-            None => match self.forwarder.known(query, transport, &self.counters) {
-                Ok(told) => return Begun::Known(self.finish(told, asker, query, transport)),
-                Err(stale) => match self.forwarder.candidates(query) {
+            None => match forwarder.known(query, transport, &self.counters) {
+                Ok(told) => return Begun::Known(self.finish(&forwarder, told, asker, query, transport)),
+                Err(stale) => match forwarder.candidates(query) {
                     None => Subject::Name(stale),
                     Some(names) if names.is_empty() => {
                         self.counters.add(Counter::ForwardNever);
                         let told = write_empty(query, Rcode::NxDomain, false).into();
-                        return Begun::Known(self.finish(told, asker, query, transport));
+                        return Begun::Known(self.finish(&forwarder, told, asker, query, transport));
                     }
                     Some(names) => Subject::Searched(names),
                 },
             },
         };
         match self.in_flight.admit(asker, Instant::now()) {
-            Some(place) => Begun::Errand(Errand { subject, place }),
+            Some(place) => Begun::Errand(Errand { subject, place, forwarder }),
             None => {
                 self.counters.add(Counter::ForwardOverLimit);
                 let told = self.instead(subject.stale(), query, transport);
-                Begun::Refused(self.finish(told, asker, query, transport))
+                Begun::Refused(self.finish(&forwarder, told, asker, query, transport))
             }
         }
     }
 
     /// The answer to `query` from those who know.
     pub(crate) async fn ask(&self, errand: Errand, asker: IpAddr, query: &Query<'_>, transport: Transport) -> Vec<u8> {
-        let Errand { subject, place } = errand;
+        let Errand { subject, place, forwarder } = errand;
         let stale = subject.stale().cloned();
         let asked = async {
             match subject {
-                Subject::Name(stale) => self.forwarder.ask_upstreams(query, stale, transport, &self.counters).await,
-                Subject::Alias(alias) => self.ask_alias(asker, query, &alias, transport).await,
-                Subject::Searched(names) => self.ask_first(asker, query, &names, transport).await,
+                Subject::Name(stale) => forwarder.ask_upstreams(query, stale, transport, &self.counters).await,
+                Subject::Alias(alias) => self.ask_alias(&forwarder, asker, query, &alias, transport).await,
+                Subject::Searched(names) => self.ask_first(&forwarder, asker, query, &names, transport).await,
             }
         };
         let told = tokio::select! {
@@ -86,7 +89,7 @@ impl Shared {
                 self.instead(stale.as_ref(), query, transport)
             }
         };
-        self.finish(told, asker, query, transport)
+        self.finish(&forwarder, told, asker, query, transport)
     }
 
     /// Both at once.

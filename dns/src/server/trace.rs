@@ -62,12 +62,13 @@ impl Shared {
             {
                 DnsWay::Ready
             }
-            Reply::Forward { query, alias: None } => self.forwarder.way(&query),
+            Reply::Forward { query, alias: None } => self.forwarder_of(asker).way(&query),
             // It is written here, and what stands behind it is asked for each time.
             Reply::Forward { query, alias: Some(alias) } => {
                 let behind = write_query(&alias, query.kind);
-                let behind =
-                    behind.as_deref().and_then(|packet| read(packet).ok().map(|query| self.forwarder.way(&query)));
+                let behind = behind
+                    .as_deref()
+                    .and_then(|packet| read(packet).ok().map(|query| self.forwarder_of(asker).way(&query)));
                 behind.unwrap_or_default()
             }
             Reply::Send { .. } | Reply::Drop(_) => DnsWay::Full,

@@ -5,12 +5,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use remuda_abi::dns::SCOPE_BARE_ONLY;
+use remuda_api::engine::EngineSpec;
 
 use crate::answer::prepared::Scopes;
-use crate::fixture::{APP, VAULT, WEB, assignment, ip, view};
+use crate::fixture::{APP, VAULT, WEB, answer_to, assignment, ip, record, view};
 use crate::tests::naming_tests::said;
-use crate::tests::serving_tests::{asked, honest, start, upstream};
-use crate::view::{Hidden, View};
+use crate::tests::serving_tests::{asked, honest, local, start, upstream};
+use crate::view::{Hidden, Local, View};
 use crate::wire::message::{A, PTR};
 
 /// `shop/vault` is alone on its network.
@@ -60,4 +61,33 @@ async fn the_observer_has_the_addresses_before_the_client_also_from_the_cache() 
         asked(&server, WEB, "eXample.org").await;
         assert_eq!(*seen.lock().unwrap(), vec![("example.org".to_owned(), 1); count]);
     }
+}
+
+#[tokio::test]
+async fn a_containers_own_resolvers_share_no_cache_and_open_no_egress() {
+    if !nix::unistd::geteuid().is_root() {
+        return remuda_lab::skip("only root can enter a network namespace");
+    }
+    const OWN: &str = "127.0.0.2";
+    fn lying(packet: &[u8]) -> Vec<Vec<u8>> {
+        vec![answer_to(packet, 0, [&[record(A, 60, &[203, 0, 113, 9])], &[], &[]])]
+    }
+    let mut fleet = assignment();
+    let engine = EngineSpec { dns: vec!["127.0.0.11".into(), "127.0.0.1".into()], ..EngineSpec::default() };
+    (fleet.containers[0].ip, fleet.containers[0].engine) = (OWN.into(), Some(engine));
+    let (mut view, seen) = (View::build(&fleet, &Local::default()), Arc::new(Mutex::new(Vec::<IpAddr>::new())));
+    let noted = seen.clone();
+    view.observe(Arc::new(move |_: &[String], ips: &[IpAddr], _| noted.lock().unwrap().extend(ips)));
+    view.find_namespaces(Arc::new(|_: &str| Some("/proc/self/ns/net".into())));
+    let own = view.own_resolvers.get_mut(&ip(OWN)).unwrap();
+    assert_eq!(own.servers, [local(53)]);
+    own.servers = vec![upstream(lying).await];
+    let server = start(vec![upstream(honest).await]);
+    server.publish(view);
+    for _ in 0..2 {
+        assert!(asked(&server, OWN, "example.org").await.1[0].ends_with("203.0.113.9"));
+        assert!(asked(&server, APP, "example.org").await.1[0].ends_with("198.51.100.1"));
+    }
+    assert_eq!(asked(&server, OWN, "web").await.1.len(), 3);
+    assert_eq!(*seen.lock().unwrap(), [ip("198.51.100.1"); 2]);
 }

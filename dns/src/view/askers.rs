@@ -43,6 +43,7 @@ impl View {
     /// Who may ask, from the containers of this host and its own addresses.
     pub fn take_askers(&mut self, assignment: &Assignment, local: &Local) {
         self.askers.clear();
+        self.own_resolvers.clear();
         if self.cluster.is_some() {
             self.take_pod_networks(assignment);
             return self.take_host_askers(assignment, local);
@@ -94,14 +95,17 @@ impl View {
         let Some(ip) = self.read(format_args!("address of container {}", container.name), &container.ip) else {
             return;
         };
+        let resolvers = self.read_resolvers(container);
         let asker = Asker {
             stack: Some(label(&container.stack)),
             networks: container.networks.iter().map(|network| label(network)).collect(),
             links: Link::read(&container.links),
-            is_internal: container.internal || no_egress,
+            // Queries to its own resolvers leave through its interface, so they reach only what it can.
+            is_internal: (container.internal || no_egress) && resolvers.is_none(),
             ..Asker::default()
         };
         self.askers.insert(ip, asker);
+        self.own_resolvers.extend(resolvers.map(|resolvers| (ip, resolvers)));
     }
 }
 

@@ -45,7 +45,7 @@ pub struct EngineSpec {
     /// Entries for /etc/hosts, as `name:address`.
     #[prost(string, repeated, tag = "14")]
     pub extra_hosts: Vec<String>,
-    /// DNS servers to use instead of Remuda's. They cannot resolve service names.
+    /// DNS servers for external names, in place of the host's.
     #[prost(string, repeated, tag = "15")]
     pub dns: Vec<String>,
     #[prost(string, repeated, tag = "16")]

@@ -140,12 +140,12 @@ impl Network {
             };
         }
         let is_managed = spec.network_mode == "managed";
-        let fleet_dns = is_managed && engine.dns.is_empty();
         let (mut search, mut options) = (spec.dns_search.clone(), engine.dns_opt.clone());
-        if fleet_dns && search.is_empty() {
+        // The DNS server applies the host's search list only for the host's resolvers. Otherwise Docker copies it.
+        if is_managed && engine.dns.is_empty() && search.is_empty() {
             search.push(NO_SEARCH.into());
         }
-        if fleet_dns && !options.iter().any(|option| option.starts_with("ndots:")) {
+        if is_managed && !options.iter().any(|option| option.starts_with("ndots:")) {
             options.push(AS_IT_IS.into());
         }
         // On the host's network it has the host's name, unless it asks for another.
@@ -154,7 +154,7 @@ impl Network {
             mode: if is_managed { "none".into() } else { spec.network_mode.clone() },
             hostname: word(&spec.hostname).filter(|_| has_own_name && engine.uts_mode != "host"),
             domainname: word(&engine.domainname),
-            dns: if fleet_dns { Some(vec![spec.dns_ip.to_string()]) } else { list(&engine.dns) },
+            dns: if is_managed { Some(vec![spec.dns_ip.to_string()]) } else { list(&engine.dns) },
             dns_search: list(&search),
             dns_options: list(&options),
             extra_hosts: list(&extra_hosts(spec)),

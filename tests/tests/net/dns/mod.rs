@@ -3,3 +3,4 @@
 mod dns_listen;
 mod names;
 mod rescue;
+mod resolvers;

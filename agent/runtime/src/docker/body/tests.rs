@@ -46,7 +46,7 @@ fn names_are_asked_for_as_they_are_unless_a_unit_says_otherwise() {
     assert_eq!(said("", &[], &[]), [OURS, ".", "ndots:0"], "and not the host's search list");
     assert_eq!(said("", &["corp.example"], &["timeout:1"]), [OURS, "corp.example", "timeout:1 ndots:0"]);
     assert_eq!(said("", &[], &["ndots:3"]), [OURS, ".", "ndots:3"]);
-    assert_eq!(said("9.9.9.9", &[], &["rotate"]), ["9.9.9.9", "", "rotate"], "a resolver of its own");
+    assert_eq!(said("9.9.9.9", &[], &["rotate"]), [OURS, "", "rotate ndots:0"], "a resolver of its own");
 }
 
 #[test]

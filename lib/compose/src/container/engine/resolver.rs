@@ -6,18 +6,13 @@ use super::text::read_word;
 use crate::document::field::Field;
 use crate::document::report::Report;
 
-const NOT_OURS: &str = "these DNS servers replace Remuda's, so the container cannot resolve service names";
-
 /// Addresses of resolvers, one or a list.
 pub(crate) fn read_servers(field: &Field, report: &mut Report) -> Vec<String> {
     let expected = "the IP address of a DNS server such as `9.9.9.9`, or a list of them";
     let mut servers = Vec::new();
     for item in field.one_or_more(expected, report).iter().filter(|item| !item.node.is_blank()) {
         match item.line(expected, report).map(str::parse::<IpAddr>) {
-            Some(Ok(ip)) => {
-                report.notice(field.key_place(), NOT_OURS.to_owned());
-                servers.push(ip.to_string());
-            }
+            Some(Ok(ip)) => servers.push(ip.to_string()),
             Some(Err(_)) => item.expected_to_deploy(expected, report),
             None => {}
         }
