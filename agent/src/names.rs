@@ -2,6 +2,7 @@
 
 pub mod keeper;
 mod members;
+mod snapshot;
 mod spoken;
 
 use std::collections::{BTreeSet, HashSet};
@@ -146,6 +147,22 @@ impl Names {
         if let Some(told) = self.told().cloned() {
             self.tell_kernel(&told, Some(Changed { services: Vec::new(), is_same_rest: false }));
         }
+        self.save();
+    }
+
+    /// Passes what is published to the keeper.
+    fn save(&self) {
+        let (Some(keeper), Some((_, server)), Some(last)) = (&self.keeper, &self.server, &self.published) else {
+            return;
+        };
+        keeper.save(snapshot::Source {
+            told: last.told.clone(),
+            local: self.local(&last.unlisted),
+            hidden: last.hidden.clone(),
+            denied: self.denied.clone(),
+            removed: server.look(|view| view.removed().clone()),
+            namespaces: self.namespaces.clone(),
+        });
     }
 
     fn view(&self, told: &Told, local: &Local) -> View {
@@ -187,7 +204,8 @@ impl Names {
                 if self.server.is_some() {
                     self.end();
                 }
-                let view = self.view(told, &local);
+                let mut view = self.view(told, &local);
+                view.set_removed(self.keeper.as_ref().map(Keeper::removed).unwrap_or_default());
                 let address = SocketAddr::from((dns_ip, PORT));
                 let sockets =
                     self.keeper.as_mut().map_or_else(|| Sockets::open(address), |keeper| keeper.open(address));
@@ -200,6 +218,7 @@ impl Names {
         self.tell_kernel(told, changed);
         self.published =
             Some(Published { told: told.clone(), unlisted: unlisted.clone(), hidden: self.hidden.clone() });
+        self.save();
         Ok(())
     }
 
@@ -222,6 +241,7 @@ impl Names {
             let changed = change(server, last, (&told, &hidden), &unlisted, &self.local(&unlisted));
             self.tell_kernel(&told, changed);
             self.published = Some(Published { told, unlisted, hidden });
+            self.save();
         }
     }
 

@@ -1,5 +1,5 @@
-//! The name server's sockets outlive the agent: a process of its own, the keeper, holds them as well, and hands them to the
-//! next agent, of whatever version. Questions that come meanwhile wait in them, as they do while a server is busy.
+//! The keeper: a process that holds the DNS server's sockets too, and answers from the last [`Snapshot`] once its agent has
+//! exited. It hands the sockets to the next agent, of whatever version, which then starts its own keeper.
 //!
 //! On the keeper's socket an agent asks for what there is, or says what to keep from now on; a byte each way, with the
 //! descriptors beside it.
@@ -16,9 +16,13 @@ use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::MsgFlags;
-use remuda_dns::Sockets;
 use remuda_dns::server::StartError;
+use remuda_dns::view::Removed;
+use remuda_dns::{Server, Sockets, Upstreams};
 use remuda_sys::descriptor::{receive, send};
+
+use super::PORT;
+use super::snapshot::{self, Snapshot, Source, Writer};
 
 /// In the agent's data directory.
 pub(crate) const SOCKET: &str = "names.sock";
@@ -27,8 +31,7 @@ const WHAT_IS_THERE: u8 = b'?';
 const KEEP_THESE: u8 = b'!';
 /// A keeper does nothing else: one that does not answer by then is stopped or swapped out.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// For how long the next agent may be away. Supervisors start it within a second or two; and clients that wait for an
-/// answer ask again after five.
+/// How long a keeper with nothing to answer waits for the next agent. Supervisors start it within a second or two.
 const PATIENCE_MS: u16 = 10_000;
 
 /// The agent's side.
@@ -36,29 +39,29 @@ pub struct Keeper {
     dir: PathBuf,
     /// Open for as long as this agent lives; `None` until the first sockets.
     stream: Option<UnixStream>,
+    writer: Option<Writer>,
 }
 
 impl Keeper {
     /// `dir`: the agent's data directory.
     pub fn new(dir: &Path) -> Keeper {
-        Keeper { dir: dir.to_path_buf(), stream: None }
+        Keeper { dir: dir.to_path_buf(), stream: None, writer: None }
     }
 
     /// The sockets of `address`: an earlier agent's, with what waits in them, or new ones. Without a keeper they are new,
     /// and end with this agent.
     pub fn open(&mut self, address: SocketAddr) -> Result<Sockets, StartError> {
         let adopted = self.left().and_then(|left| Sockets::adopt(address, left));
-        if let Some(sockets) = adopted {
+        // An earlier agent's keeper may not understand this agent's snapshots.
+        self.dismiss();
+        if adopted.is_some() {
             tracing::info!("the DNS server is reusing the previous agent's sockets");
-            return Ok(sockets.kept());
         }
-        // They would be in the way of new ones.
-        self.forget();
-        let sockets = Sockets::open(address)?;
-        let descriptors: Vec<RawFd> = sockets.descriptors().iter().map(AsRawFd::as_raw_fd).collect();
-        let kept = self.connect().and_then(|()| self.ask(KEEP_THESE, &descriptors));
+        let sockets = adopted.map_or_else(|| Sockets::open(address), Ok)?;
+        let kept = self.connect().and_then(|()| self.hand_over(&sockets));
+        let kept = kept.and_then(|()| Writer::start(self.dir.clone())).map(|writer| self.writer = Some(writer));
         match kept {
-            Ok(_) => Ok(sockets.kept()),
+            Ok(()) => Ok(sockets.kept()),
             Err(error) => {
                 tracing::warn!(%error, "cannot start the socket keeper: DNS queries will not be \
                     answered while the agent restarts");
@@ -67,11 +70,34 @@ impl Keeper {
         }
     }
 
+    fn hand_over(&self, sockets: &Sockets) -> io::Result<()> {
+        let descriptors: Vec<RawFd> = sockets.descriptors().iter().map(AsRawFd::as_raw_fd).collect();
+        self.ask(KEEP_THESE, &descriptors).map(drop)
+    }
+
+    /// Records what the keeper answers from.
+    pub(super) fn save(&self, source: Source) {
+        if let Some(writer) = &self.writer {
+            writer.save(source);
+        }
+    }
+
+    /// The names that the previous agent had reserved.
+    pub(super) fn removed(&self) -> Removed {
+        Snapshot::read(&self.dir).map(|snapshot| snapshot.removed).unwrap_or_default()
+    }
+
     /// Nothing is kept any more.
     pub fn forget(&mut self) {
-        if self.stream.is_some() && self.ask(KEEP_THESE, &[]).is_err() {
-            self.stream = None;
-        }
+        self.dismiss();
+        self.writer = None;
+        let _ = std::fs::remove_file(self.dir.join(snapshot::FILE));
+    }
+
+    /// Makes the keeper close the sockets and exit, unless it is already exiting.
+    fn dismiss(&mut self) {
+        let _ = self.ask(KEEP_THESE, &[]);
+        self.stream = None;
     }
 
     /// What an earlier agent left, if its keeper is there.
@@ -112,7 +138,7 @@ impl Keeper {
     }
 }
 
-/// The keeper itself; standard input is where agents ask. Ends when it has nothing to keep, or nobody has come for it.
+/// The keeper itself; standard input is where agents ask. Ends when the next agent has the sockets, or none needs them.
 pub fn keep() -> ExitCode {
     match keep_sockets() {
         Ok(()) => ExitCode::SUCCESS,
@@ -126,35 +152,59 @@ pub fn keep() -> ExitCode {
 fn keep_sockets() -> io::Result<()> {
     // Whoever ends the agent from a terminal does not mean this; and `ss -lnp` says whose it is.
     nix::unistd::setsid()?;
-    std::env::set_current_dir("/")?;
     std::fs::write("/proc/self/comm", "remuda")?;
     let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
-    serve(&listener, PATIENCE_MS)
+    let path = std::path::absolute(listener.local_addr()?.as_pathname().ok_or(io::ErrorKind::NotFound)?)?;
+    std::env::set_current_dir("/")?;
+    serve(&listener, path.parent().ok_or(io::ErrorKind::NotFound)?, PATIENCE_MS)
 }
 
-/// One agent after the other: no two run at a time.
-fn serve(listener: &UnixListener, patience_ms: u16) -> io::Result<()> {
+fn serve(listener: &UnixListener, dir: &Path, patience_ms: u16) -> io::Result<()> {
+    let is_called = || poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], PollTimeout::from(patience_ms));
     let mut kept: Vec<OwnedFd> = Vec::new();
-    while poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], PollTimeout::from(patience_ms))? > 0 {
-        let (agent, _) = listener.accept()?;
-        while let Ok((asked, came)) = receive(&agent, MsgFlags::empty()) {
-            let given: Vec<RawFd> = match asked.first() {
-                Some(&WHAT_IS_THERE) => kept.iter().map(AsRawFd::as_raw_fd).collect(),
-                Some(&KEEP_THESE) => {
-                    kept = came;
-                    Vec::new()
-                }
-                _ => break,
-            };
-            if send(&agent, &asked, &given).is_err() {
+    if is_called()? > 0 {
+        let (own_agent, _) = listener.accept()?;
+        while respond(&own_agent, &mut kept).is_some() {}
+    }
+    let standby = if kept.is_empty() { None } else { answer_queries(dir, &kept) };
+    while !kept.is_empty() {
+        if is_called()? > 0 {
+            let (next_agent, _) = listener.accept()?;
+            if respond(&next_agent, &mut kept).is_some() {
+                // The server's threads read from the sockets until the process exits, which also closes the stream.
+                std::mem::forget((standby, next_agent));
                 break;
             }
-        }
-        if kept.is_empty() {
+        } else if standby.is_none() || !dir.join(snapshot::FILE).exists() {
             break;
         }
     }
     Ok(())
+}
+
+/// Handles one request. `None` if the agent is gone.
+fn respond(agent: &UnixStream, kept: &mut Vec<OwnedFd>) -> Option<()> {
+    let (request, descriptors) = receive(agent, MsgFlags::empty()).ok()?;
+    let given: Vec<RawFd> = match *request.first()? {
+        WHAT_IS_THERE => kept.iter().map(AsRawFd::as_raw_fd).collect(),
+        KEEP_THESE => {
+            *kept = descriptors;
+            Vec::new()
+        }
+        _ => return None,
+    };
+    send(agent, &request, &given).ok().map(drop)
+}
+
+/// Starts a DNS server on the sockets. `None` if there is no snapshot or no container: queries then wait in the sockets.
+fn answer_queries(dir: &Path, kept: &[OwnedFd]) -> Option<(Server, tokio::runtime::Runtime)> {
+    let snapshot = Snapshot::read(dir).filter(|snapshot| !snapshot.assignment.containers.is_empty())?;
+    let address = SocketAddr::new(snapshot.assignment.fleet.as_ref()?.dns_ip.parse().ok()?, PORT);
+    let sockets = Sockets::adopt(address, kept.iter().map(|fd| fd.try_clone().ok()).collect::<Option<_>>()?)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().ok()?;
+    let server =
+        runtime.block_on(async { Server::serve(vec![sockets.kept()], snapshot.into_view(), Upstreams::host()) });
+    Some((server.ok()?, runtime))
 }
 
 #[cfg(test)]
@@ -169,22 +219,24 @@ mod tests {
     /// An agent whose keeper is a thread.
     fn agent(dir: &Path) -> Keeper {
         let stream = UnixStream::connect(dir.join(SOCKET)).ok();
-        Keeper { dir: dir.to_path_buf(), stream }
+        Keeper { dir: dir.to_path_buf(), stream, writer: None }
     }
 
     /// A port that is free over UDP may be some other test's over TCP.
-    fn on_loopback(agent: &mut Keeper) -> Sockets {
-        let mut open = || agent.open(([127, 0, 0, 1], 0).into()).ok();
-        (0..10).find_map(|_| open()).expect("loopback is free")
+    fn on_loopback(agent: &Keeper) -> Sockets {
+        let sockets = (0..10).find_map(|_| Sockets::open(([127, 0, 0, 1], 0).into()).ok()).expect("loopback is free");
+        agent.hand_over(&sockets).expect("the keeper takes them");
+        sockets
     }
 
     #[test]
     fn the_next_agent_gets_the_sockets_with_the_questions_that_came_meanwhile() {
         let dir = tempfile::tempdir().expect("a folder");
         let listener = UnixListener::bind(dir.path().join(SOCKET)).expect("free");
-        let keeper = thread::spawn(move || serve(&listener, SHORT_MS));
-        let mut first = agent(dir.path());
-        let sockets = on_loopback(&mut first);
+        let path = dir.path().to_owned();
+        let keeper = thread::spawn(move || serve(&listener, &path, SHORT_MS));
+        let first = agent(dir.path());
+        let sockets = on_loopback(&first);
         let count = sockets.descriptors().len();
         let udp = UdpSocket::from(sockets.descriptors()[0].try_clone_to_owned().expect("a copy"));
         let address = udp.local_addr().expect("bound");
@@ -193,7 +245,7 @@ mod tests {
         let client = UdpSocket::bind("127.0.0.1:0").expect("free");
         client.send_to(b"while nobody was there", address).expect("the socket is open");
         let mut second = agent(dir.path());
-        let sockets = second.open(address).expect("they are there");
+        let sockets = second.left().and_then(|left| Sockets::adopt(address, left)).expect("they are there");
         assert_eq!(sockets.descriptors().len(), count);
         let waiting = sockets.descriptors().iter().any(|socket| {
             let socket = UdpSocket::from(socket.try_clone_to_owned().expect("a copy"));
@@ -203,9 +255,8 @@ mod tests {
         });
         assert!(waiting, "the question is lost");
 
-        second.forget();
         drop((second, sockets));
-        keeper.join().expect("no panic").expect("it ends, as there is nothing to keep");
+        keeper.join().expect("no panic").expect("it ends after the handover");
         UdpSocket::bind(address).expect("nobody has it any more");
     }
 
@@ -213,9 +264,10 @@ mod tests {
     fn a_keeper_to_whom_nobody_comes_ends() {
         let dir = tempfile::tempdir().expect("a folder");
         let listener = UnixListener::bind(dir.path().join(SOCKET)).expect("free");
-        let keeper = thread::spawn(move || serve(&listener, SHORT_MS));
-        let mut last = agent(dir.path());
-        let sockets = on_loopback(&mut last);
+        let path = dir.path().to_owned();
+        let keeper = thread::spawn(move || serve(&listener, &path, SHORT_MS));
+        let last = agent(dir.path());
+        let sockets = on_loopback(&last);
         drop((last, sockets));
         keeper.join().expect("no panic").expect("it gave up");
     }

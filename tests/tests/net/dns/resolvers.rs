@@ -1,4 +1,4 @@
-//! A container with its own upstream resolver.
+//! A container with its own upstream resolver, with and without its agent.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn serve(socket: &UdpSocket) {
 }
 
 #[test]
-fn a_container_resolves_services_and_uses_its_own_resolver() -> Result<()> {
+fn a_container_resolves_services_and_uses_its_own_resolver_also_while_the_agent_is_down() -> Result<()> {
     let mut fleet = Fleet::up("resolvers", 1)?;
     fleet
         .assign(&[service(50, "web", "10.43.0.10")], &[Wanted { name: "one", service_id: 50, ..Wanted::default() }])?;
@@ -43,5 +43,16 @@ fn a_container_resolves_services_and_uses_its_own_resolver() -> Result<()> {
         }
         Ok(())
     };
-    resolves()
+    resolves()?;
+    // The second round tests the keeper of an agent that took the sockets over.
+    for _ in 0..2 {
+        let snapshot = fleet.lab.host("h1")?.data_dir.join("names.json");
+        wait_for("the snapshot", LIMIT, || Ok(std::fs::read_to_string(&snapshot)?.contains("/ns/net").then_some(())))?;
+        fleet.lab.kill("h1")?;
+        resolves()?;
+        fleet.lab.start("h1")?;
+        fleet.lab.wait_synced("h1", assignment.generation, LIMIT)?;
+        resolves()?;
+    }
+    Ok(())
 }
