@@ -8,7 +8,28 @@ use ipnetwork::Ipv4Network;
 use remuda_api::spec::NetworkMode;
 
 use crate::network::alloc;
-use crate::state::State;
+use crate::state::{Container, State};
+
+/// The ten minutes for which agents redirect the address of a stopped container, and two for them to learn of the stop.
+const RESCUE_MS: u64 = 720_000;
+/// Reservations per host, so that constant replacements cannot use up the pool. The one that ends first is dropped.
+const RESERVED_MAX: usize = 256;
+
+/// Keeps the address of a departing container from being reused while hosts redirect it. A host that is disconnected from
+/// the server would not learn of the reuse.
+pub(crate) fn reserve_for_rescue(state: &mut State, container: &Container, now_ms: u64) {
+    let service = state.services.get(&container.service_id).filter(|service| service.spec.dns.rescue);
+    let (Some(service), Some(ip)) = (service, container.ip) else { return };
+    let stop_ms = service.spec.drain_timeout_ms.saturating_add(service.spec.stop_grace_ms);
+    let Some(node) = state.nodes.get_mut(&container.node_id) else { return };
+    let reserved = &mut Arc::make_mut(node).reserved_until_ms;
+    reserved.retain(|_, until_ms| *until_ms > now_ms);
+    reserved.insert(ip, stop_ms.saturating_add(now_ms + RESCUE_MS));
+    let first = reserved.iter().min_by_key(|(_, until_ms)| **until_ms).map(|(ip, _)| *ip);
+    if let Some(first) = first.filter(|_| reserved.len() > RESERVED_MAX) {
+        reserved.remove(&first);
+    }
+}
 
 /// Endpoint ids and addresses that are taken.
 pub(crate) struct Used {
@@ -17,9 +38,11 @@ pub(crate) struct Used {
 }
 
 impl Used {
-    pub(crate) fn of(state: &State) -> Used {
+    pub(crate) fn of(state: &State, now_ms: u64) -> Used {
         let leftovers = state.nodes.values().flat_map(|node| &node.leftovers);
         let addresses = state.containers.values().flat_map(|c| c.ip.into_iter().chain(c.heir_of));
+        let reserved = state.nodes.values().flat_map(|node| &node.reserved_until_ms);
+        let addresses = addresses.chain(reserved.filter(|(_, until_ms)| **until_ms > now_ms).map(|(ip, _)| *ip));
         let mut endpoint_ids = endpoint_ids(state);
         endpoint_ids.extend(state.containers.values().flat_map(|c| c.port_backends.values()));
         Used { endpoint_ids, addresses: addresses.chain(leftovers.filter_map(|l| l.ip)).collect() }

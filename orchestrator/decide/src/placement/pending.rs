@@ -11,7 +11,7 @@ use remuda_api::event::EventKind;
 use remuda_api::resource::Health;
 use remuda_api::spec::RuntimeKind;
 
-use crate::network::addresses::Used;
+use crate::network::addresses::{Used, reserve_for_rescue};
 use crate::network::heir;
 use crate::placement::place::{self, Candidate, Shortlist, Wish};
 use crate::placement::runtime;
@@ -78,7 +78,7 @@ fn place_round(state: &mut State, mut pending: Vec<Arc<Container>>, now_ms: u64)
     let mut room = Room {
         hosts: place::hosts(state),
         shortlist: Shortlist::default(),
-        used: Used::of(state),
+        used: Used::of(state, now_ms),
         runtimes: BTreeMap::new(),
     };
     // What refused one container of a service refuses the next one.
@@ -213,6 +213,7 @@ fn not_for_two(state: &State, service: &Service) -> Option<(String, &'static str
 fn leave_behind(state: &mut State, container: &Container, to: u32, now_ms: u64) {
     let leftover = single::leftover(state, container);
     state.add_to_history(container, now_ms);
+    reserve_for_rescue(state, container, now_ms);
     let name_of = |state: &State, id| state.nodes.get(&id).map(|node| node.name.clone()).unwrap_or_default();
     let (from, to) = (name_of(state, container.node_id), name_of(state, to));
     if let Some(node) = state.nodes.get_mut(&container.node_id) {

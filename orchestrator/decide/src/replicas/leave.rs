@@ -8,6 +8,7 @@ use remuda_api::resource::HostState;
 use super::select::{keys, unsteady};
 use super::single;
 use crate::access::docker_socket::Pollers;
+use crate::network::addresses::reserve_for_rescue;
 use crate::state::{Container, Live, Stage, State};
 
 /// Starts the way out of a container; one without a place is simply forgotten, as is one of a lost host, which leaves
@@ -17,6 +18,7 @@ pub fn leave(state: &mut State, name: &str, now_ms: u64) {
     let Some(container) = state.containers.get(name).cloned() else { return };
     state.vacancies.push(container.vacancy());
     state.add_to_history(&container, now_ms);
+    reserve_for_rescue(state, &container, now_ms);
     if container.node_id == 0 {
         state.containers.remove(name);
         return;

@@ -46,6 +46,10 @@ pub struct Node {
     /// Set while it is drained together with its volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evacuation: Option<Evacuation>,
+    /// Addresses of its former containers that other hosts may still redirect (`dns.rescue`), each with the Unix time in
+    /// milliseconds at which it may be reused.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub reserved_until_ms: BTreeMap<Ipv4Addr, u64>,
 }
 
 /// What becomes of what ran on a host that is gone; over when the host reports again.

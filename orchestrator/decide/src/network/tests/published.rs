@@ -148,3 +148,19 @@ fn every_host_learns_the_task_name_that_a_container_is_given() {
     deploy(&mut state, app(2), "admin");
     assert_eq!(assigned(&state, 1).endpoints[1].task_name, "");
 }
+
+#[test]
+fn an_address_that_hosts_may_redirect_is_not_reused() {
+    let (mut state, mut spec) = (two_hosts(), app(1));
+    spec.dns.rescue = true;
+    deploy(&mut state, spec, "admin");
+    let container = state.containers.values().next().unwrap().clone();
+    crate::replicas::leave::leave(&mut state, &container.name, 0);
+    state.containers.remove(&container.name);
+    let is_reused_at = |now_ms| {
+        let (mut state, mut used) = (state.clone(), crate::network::addresses::Used::of(&state, now_ms));
+        (0..100)
+            .any(|_| used.address(&mut state, container.node_id, NetworkMode::Managed, None).unwrap().1 == container.ip)
+    };
+    assert_eq!([600_000, 3_600_000].map(is_reused_at), [false, true]);
+}
