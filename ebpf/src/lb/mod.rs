@@ -19,7 +19,7 @@ use crate::{
     tables::{Addresses, Tables, TablesOf},
 };
 use remuda_abi::{
-    addr::RELAY_IP_BE,
+    addr::{GATEWAY_IP_BE, RELAY_IP_BE},
     counter::DropReason,
     flow::{Conntrack, FlowKey},
     frontend::{
@@ -39,7 +39,9 @@ pub fn published<W: Width, T: Tables>(t: &T, vni: u32, flow: &Flow<W>, dst: Opti
 pub fn published_here<W: Width, T: Tables>(t: &T, host: &Host, flow: &Flow<W>, dst: Option<Route>) -> Option<Frontend> {
     let is_closed =
         W::ETHER_TYPE == ETH_IPV4 && host.flags & HOST_TUNNEL_ADDRESS_CLOSED != 0 && flow.ip.dst_be == W::of_host(host);
-    let is_here = is_own_address(host, dst) && !is_closed;
+    // The gateway is the host's address only for its containers.
+    let is_gateway = W::ETHER_TYPE == ETH_IPV4 && W::fold(flow.ip.dst_be) == GATEWAY_IP_BE;
+    let is_here = is_own_address(host, dst) && !is_closed && !is_gateway;
     dialled_at::<W, T>(t, host.vni, flow, dst, is_here)
 }
 /// ... if the source is: replies leave with a frontend's address.

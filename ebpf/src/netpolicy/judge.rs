@@ -8,7 +8,7 @@ use crate::{
     tables::{Addresses, PolicyFlows, TablesOf},
 };
 use remuda_abi::{
-    addr::{Ip6, PROTO_ICMP, RELAY_IP_BE},
+    addr::{GATEWAY_IP_BE, Ip6, PROTO_ICMP, RELAY_IP_BE},
     connection::{CONNECTION_INGRESS, CONNECTION_V6, ConnectionKey},
     counter::DropReason,
     flow::{FlowKey, KEY_REPLY},
@@ -109,7 +109,10 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
         && (W::ETHER_TYPE == ETH_IPV4 && W::fold(shown.ip_be) == RELAY_IP_BE
             || lb::is_host_address(Addresses::<W>::route(t, host.vni, shown.ip_be)))
     {
-        (dialled_be, dialled_port_be, outcome.is_published) = (shown.ip_be, shown.port_be, true);
+        // Rules name the host by its own address, so the gateway must not evade an exception for that.
+        let is_gateway = W::ETHER_TYPE == ETH_IPV4 && W::fold(shown.ip_be) == GATEWAY_IP_BE;
+        dialled_be = if is_gateway { W::of_host(host) } else { shown.ip_be };
+        (dialled_port_be, outcome.is_published) = (shown.port_be, true);
     }
     if client.egress_table != TABLE_OPEN {
         let is_outside = outcome.is_published | (server.flags & OUTSIDE != 0);

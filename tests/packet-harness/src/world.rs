@@ -116,6 +116,7 @@ pub fn model(i: &Interfaces) -> Model {
         route([10, 42, id as u8, 0], 26, RouteKind::Block, id, underlay);
         route(underlay, 32, RouteKind::HostAddress, id, underlay);
     }
+    route(GATEWAY_OCTETS, 32, RouteKind::HostAddress, 1, H1);
     route([10, 42, 0, 0], 16, RouteKind::Pool, 0, [0; 4]);
     route([10, 43, 0, 0], 16, RouteKind::Vip, 0, [0; 4]);
     route(EXTERNAL, 32, RouteKind::External, 0, [0; 4]);

@@ -72,7 +72,8 @@ pub fn judge(at: &Interfaces, name: &str, entry: Entry, frame: &[u8], outcome: &
         ensure!(to.is_some_and(|to| outcome.bytes[..6] == mac(to)), "it is delivered to who has its address");
     }
     if container == Some(INTERNAL) && has(Counter::SentToHost) {
-        let is_here = [HOST, H1, DNS_OCTETS].into_iter().any(|ip| is(goes.dst, ip)) || goes.dst == IpAddr::from(H1_6);
+        let is_here = [HOST, H1, DNS_OCTETS, GATEWAY_OCTETS].into_iter().any(|ip| is(goes.dst, ip))
+            || goes.dst == IpAddr::from(H1_6);
         ensure!(is_here, "nothing of an internal network leaves the fleet");
     }
     Ok(if is_pushed { "pushed" } else { "carried" })

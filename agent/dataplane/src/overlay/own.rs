@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use aya::maps::MapError;
+use remuda_abi::addr::GATEWAY_IP_BE;
 use remuda_abi::own::{OWN_NEAR, own_near};
 use remuda_abi::route::{Route, RouteKind};
 
@@ -29,7 +30,8 @@ pub(super) fn note(maps: &mut Maps, node_id: u16, ip_be: u32, route: Option<Rout
 pub(crate) fn adopt(maps: &mut Maps, node_id: u16) -> Result<(), KernelError> {
     let what = || "record this host's addresses";
     let routes = maps.routes4.iter().flatten().filter(|(_, route)| is_own(route.0, node_id));
-    let own: BTreeSet<u32> = routes.map(|(key, _)| { key.data() }.0.ip_be).collect();
+    let own: BTreeSet<u32> =
+        routes.map(|(key, _)| { key.data() }.0.ip_be).filter(|ip_be| *ip_be != GATEWAY_IP_BE).collect();
     let former: Vec<u32> = maps.own4.keys().flatten().filter(|ip| !own.contains(ip)).collect();
     former.iter().try_for_each(|ip| gone(maps.own4.remove(ip))).attempt(what)?;
     own.iter().try_for_each(|ip| maps.own4.insert(ip, 1, 0)).attempt(what)?;

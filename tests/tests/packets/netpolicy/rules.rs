@@ -107,6 +107,19 @@ fn a_published_port_is_open_to_the_ranges_in_the_rules_and_to_containers_that_di
 }
 
 #[test]
+fn a_published_port_at_the_gateway_has_the_rules_of_the_hosts_address_and_is_closed_to_the_outside() {
+    use remuda_abi::addr::GATEWAY_OCTETS;
+    let fates = |except: Vec<String>| {
+        let cidrs = vec![PolicyCidr { cidr: "0.0.0.0/0".into(), except }];
+        let mut d = with_policies(vec![only(ONE, true, vec![PolicyRule { cidrs, ..allow(&[], AT_H2.into()) }])]);
+        d.arrives(syn(OUTSIDE, 40_000, GATEWAY_OCTETS, AT_H2)).passed();
+        [(40_000, H1), (40_001, GATEWAY_OCTETS)].map(|(port, to)| sent(&mut d, syn(C1, port, to, AT_H2)))
+    };
+    assert_eq!(fates(Vec::new()), [PASSES; 2]);
+    assert_eq!(fates(vec![format!("{}/32", std::net::Ipv4Addr::from(H1))]), [EGRESS; 2]);
+}
+
+#[test]
 fn an_address_is_allowed_once_dns_has_returned_it_for_a_name() {
     let rule = PolicyRule { dns_names: vec!["*.example.com".into()], ..allow(&[], 443) };
     let mut d = Datapath::load();

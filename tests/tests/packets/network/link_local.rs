@@ -22,7 +22,7 @@ fn only_an_endpoint_that_opted_in_reaches_link_local_addresses() {
 
     d.from(c2, tcp(C2, 50_000, SERVICE, 80)).dropped(DropReason::MartianDestination);
     d.from(internal, tcp(INTERNAL, 50_000, SERVICE, 80)).dropped(DropReason::EgressForbidden);
-    for closed in [GATEWAY_OCTETS, RELAY_OCTETS, [127, 0, 0, 1], [224, 0, 0, 1]] {
+    for closed in [RELAY_OCTETS, [127, 0, 0, 1], [224, 0, 0, 1]] {
         d.from(c1, tcp(C1, 50_000, closed, 80)).dropped(DropReason::MartianDestination);
     }
     d.from(c1, tcp(SERVICE, 80, C2, 1).source_mac(endpoint_mac(ip_be(C1)))).dropped(DropReason::SpoofedSource);

@@ -138,7 +138,7 @@ fn addresses_without_owner_are_named_for_what_they_lack() {
 fn martian_destinations_go_nowhere() {
     let mut d = Datapath::load();
     let c1 = d.at.c1;
-    for dst in [[127, 0, 0, 1], [169, 254, 169, 254], GATEWAY_OCTETS, [224, 0, 0, 1], [255; 4], [0, 0, 0, 0]] {
+    for dst in [[127, 0, 0, 1], [169, 254, 169, 254], [169, 254, 1, 77], [224, 0, 0, 1], [255; 4], [0, 0, 0, 0]] {
         d.from(c1, udp(C1, 1, dst, 2)).dropped(DropReason::MartianDestination);
     }
 }
