@@ -9,7 +9,7 @@ use remuda_agent::action::FrontendKey;
 use remuda_lab::{netns, wait_for};
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
-use crate::pair::{Pair, VIP, address, address6, backend_id, frontend};
+use crate::pair::{Pair, VIP, address, address6, backend_id, frontend, underlay};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -72,5 +72,19 @@ fn a_vpn_client_keeps_its_neighbours(pair: &Pair) -> Result<()> {
     for ip in [VIP, "169.254.169.250", "169.254.1.1"] {
         run(&container, &format!("ping -c 1 -W 60 {ip}"))?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_macvlan_without_an_address_serves_the_published_ports_of_its_parent() -> Result<()> {
+    const MAC: &str = "00:00:5e:00:01:07";
+    let pair = Pair::new(178)?;
+    run(&pair.host(1), &format!("ip link add vrrp link up0 address {MAC} up type macvlan"))?;
+    pair.up()?;
+    let _mirror = Mirror::start(&pair.container(1, 1), "web", "0.0.0.0:80".parse()?)?;
+    pair.apply(1, &[frontend(FrontendKey::Published { protocol: 6, port: 8080 }, 8, 80, &[backend_id(1, 1)])])?;
+    run(&pair.client(), &format!("ip neighbour replace {} lladdr {MAC} dev br0", underlay(1)))?;
+    let to = format!("{}:8080", underlay(1));
+    assert_eq!(wait_for("the port answers", LIMIT, || ask_tcp(&pair.client(), &to).map(Some))?.server, "web");
     Ok(())
 }

@@ -17,7 +17,9 @@ pub(super) fn enable(kernel: &mut HostState, config: &HostConfig, hooks: &Hooks)
         enable_on_own(&device.name, host6::needs_forwarding(config));
     }
     for setting in hooks.names().flat_map(|name| disabled(name, host6::needs_forwarding(config))) {
-        tracing::warn!("turning {setting} on; to leave an interface alone, name the others with --uplink");
+        tracing::warn!(
+            "turning {setting} on; to leave an interface and its macvlans alone, name the others with --uplink"
+        );
         kernel.record.set(&setting, "1")?;
     }
     Ok(())

@@ -28,13 +28,23 @@ pub(super) struct Hooks {
     published: Vec<String>,
 }
 
+/// A parent ignores the frames for its macvlans. With keepalived's `use_vmac`, one gets its address only at a failover,
+/// and must serve at once. Those that Docker is about to move into a container are down.
+fn macvlans_on(parents: &BTreeSet<String>, devices: &[Device]) -> Vec<String> {
+    let is_parent = |index: u32| devices.iter().any(|device| device.index == index && parents.contains(&device.name));
+    let is_child = |device: &&Device| {
+        device.kind == "macvlan" && device.is_up && device.peer_netns_id == 0 && is_parent(device.peer_index)
+    };
+    devices.iter().filter(is_child).map(|device| device.name.clone()).collect()
+}
+
 impl Hooks {
     /// Selects from `devices`. If the agent follows the host's interfaces, one that is absent is left out until it
     /// returns. Otherwise the uplinks are those of `config`, and all must exist.
     pub(super) fn select(kernel: &HostState, config: &HostConfig, devices: &[Device]) -> Result<Hooks, KernelError> {
         let exists = |name: &&String| devices.iter().any(|device| device.name == **name);
         let mut config = config.clone();
-        let (names, mtu_bytes): (BTreeSet<String>, _) = match kernel.interfaces {
+        let (mut names, mtu_bytes): (BTreeSet<String>, _) = match kernel.interfaces {
             Some(interfaces) => {
                 config.uplinks = interfaces.primary.iter().filter(exists).cloned().collect();
                 (&interfaces.tunnel | &interfaces.published, Some(interfaces.mtu_bytes))
@@ -47,15 +57,18 @@ impl Hooks {
                 (config.uplinks.iter().cloned().collect(), uplinks.map(|device| device.mtu).min())
             }
         };
+        let is_published = |name: &String| kernel.interfaces.is_none_or(|all| all.published.contains(name));
+        let mut published: BTreeSet<String> = names.iter().filter(|name| is_published(name)).cloned().collect();
+        let macvlans = macvlans_on(&published, devices);
+        names.extend(macvlans.iter().cloned());
+        published.extend(macvlans);
         let hooked: Vec<Device> = devices.iter().filter(|device| names.contains(&device.name)).cloned().collect();
         let carries = |bridge: &Device| {
             hooked.iter().any(|d| d.index == bridge.index || (d.kind == "vlan" && d.peer_index == bridge.index))
         };
         let bridges = devices.iter().filter(|device| device.kind == "bridge" && carries(device));
-        let is_published = |name: &String| kernel.interfaces.is_none_or(|all| all.published.contains(name));
-        let published = names.into_iter().filter(is_published).collect();
         Ok(Hooks {
-            published,
+            published: published.into_iter().collect(),
             bridges: bridges.map(|device| device.name.clone()).collect(),
             cards: offloads::cards(&hooked, devices),
             devices: hooked,
