@@ -155,6 +155,10 @@ impl Names {
         let (Some(keeper), Some((_, server)), Some(last)) = (&self.keeper, &self.server, &self.published) else {
             return;
         };
+        // In Kubernetes, the keeper ends with the agent's container.
+        if last.told.rest().fleet.as_ref().is_some_and(|fleet| !fleet.cluster_domain.is_empty()) {
+            return;
+        }
         keeper.save(snapshot::Source {
             told: last.told.clone(),
             local: self.local(&last.unlisted),

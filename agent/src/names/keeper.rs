@@ -166,7 +166,10 @@ fn serve(listener: &UnixListener, dir: &Path, patience_ms: u16) -> io::Result<()
         let (own_agent, _) = listener.accept()?;
         while respond(&own_agent, &mut kept).is_some() {}
     }
-    let standby = if kept.is_empty() { None } else { answer_queries(dir, &kept) };
+    // During a restart, queries wait for the next agent if it has to see their responses.
+    let is_needed = |snapshot: &Snapshot| !snapshot.has_name_rules || is_called().is_ok_and(|count| count == 0);
+    let snapshot = Snapshot::read(dir).filter(|snapshot| !kept.is_empty() && is_needed(snapshot));
+    let standby = snapshot.and_then(|snapshot| answer_queries(snapshot, &kept));
     while !kept.is_empty() {
         if is_called()? > 0 {
             let (next_agent, _) = listener.accept()?;
@@ -196,9 +199,9 @@ fn respond(agent: &UnixStream, kept: &mut Vec<OwnedFd>) -> Option<()> {
     send(agent, &request, &given).ok().map(drop)
 }
 
-/// Starts a DNS server on the sockets. `None` if there is no snapshot or no container: queries then wait in the sockets.
-fn answer_queries(dir: &Path, kept: &[OwnedFd]) -> Option<(Server, tokio::runtime::Runtime)> {
-    let snapshot = Snapshot::read(dir).filter(|snapshot| !snapshot.assignment.containers.is_empty())?;
+/// Starts a DNS server on the sockets. `None` if there is no container: queries then wait in the sockets.
+fn answer_queries(snapshot: Snapshot, kept: &[OwnedFd]) -> Option<(Server, tokio::runtime::Runtime)> {
+    snapshot.assignment.containers.first()?;
     let address = SocketAddr::new(snapshot.assignment.fleet.as_ref()?.dns_ip.parse().ok()?, PORT);
     let sockets = Sockets::adopt(address, kept.iter().map(|fd| fd.try_clone().ok()).collect::<Option<_>>()?)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().ok()?;

@@ -37,6 +37,8 @@ pub(super) struct Snapshot {
     denied_udp: BTreeSet<IpAddr>,
     denied_tcp: BTreeSet<IpAddr>,
     pub(super) removed: Removed,
+    /// Whether an egress rule names a domain. Only an agent can allow the addresses of a response.
+    pub(super) has_name_rules: bool,
     /// Of the containers with their own resolvers.
     namespaces: BTreeMap<String, PathBuf>,
 }
@@ -54,8 +56,18 @@ pub(super) struct Source {
 impl Snapshot {
     fn of(source: Source) -> Snapshot {
         let Source { told, local, hidden, denied, removed, namespaces } = source;
-        let Assignment { generation, node_id, fleet, environment, nodes, services, endpoints, containers, .. } =
-            told.assignment();
+        let Assignment {
+            generation,
+            node_id,
+            fleet,
+            environment,
+            nodes,
+            services,
+            endpoints,
+            containers,
+            policies,
+            ..
+        } = told.assignment();
         let containers: Vec<Container> = containers.into_iter().map(without_secrets).collect();
         let with_resolvers = containers.iter().filter(|one| one.engine.is_some());
         let namespaces = with_resolvers.filter_map(|one| Some((one.name.clone(), namespaces(&one.name)?))).collect();
@@ -68,6 +80,7 @@ impl Snapshot {
             denied_udp: denied.udp,
             denied_tcp: denied.tcp,
             removed,
+            has_name_rules: policies.iter().flat_map(|policy| &policy.rules).any(|rule| !rule.dns_names.is_empty()),
             namespaces,
         }
     }

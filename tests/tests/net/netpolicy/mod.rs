@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use remuda_abi::counter::DropReason;
 use remuda_abi::names::program;
 use remuda_api::assignment::{Identity, Policy, PolicyPorts, PolicyRule, Service};
-use remuda_lab::netns;
+use remuda_lab::{netns, wait_for};
 use remuda_tests::counters::dropped;
 use remuda_tests::fleet::{Fleet, Wanted, service};
 use remuda_tests::lookup::{look_up, look_up_within};
@@ -199,7 +199,9 @@ fn policy_is_enforced_on_open_and_new_connections_with_and_without_agents() -> R
     scene.check_rules().context("without agents")?;
     ensure!(dropped(&scene.fleet.lab, "h2", DropReason::PolicyIngress)? >= before + 2);
     let in_kernel = |from: &str| -> Result<bool> {
-        netns::inside(&scene.fleet.netns(from)?, || look_up_within("db", SILENCE).is_ok())
+        netns::inside(&scene.fleet.netns(from)?, || {
+            look_up_within("db", SILENCE).is_ok_and(|reply| !reply.addresses.is_empty())
+        })
     };
     ensure!(in_kernel("app")? && !in_kernel("tool")?, "the kernel's names do not follow the policy");
     scene.start_agents()?;
@@ -210,4 +212,20 @@ fn policy_is_enforced_on_open_and_new_connections_with_and_without_agents() -> R
     ask_tcp(&scene.fleet.netns("tool")?, &format!("{DB_VIP}:80"))?;
     scene.assign(&[])?;
     ask_tcp(&from_app, &format!("{DB_VIP}:81")).context("after the last policy was removed").map(drop)
+}
+
+#[test]
+fn with_rules_by_name_the_keeper_waits_for_an_agent_before_it_answers() -> Result<()> {
+    let fleet = Fleet::up("namerules", 2)?;
+    let outside_ip = fleet.lab.state.client.ip.clone();
+    let mut scene = Scene { fleet, outside_ip };
+    scene.assign(&policies(&[APP]))?;
+    let (app, snapshot) = (scene.fleet.netns("app")?, scene.fleet.lab.host("h1")?.data_dir.join("names.json"));
+    let is_complete = |text: String| text.contains(r#""has_name_rules":true"#) && text.contains("target.test");
+    wait_for("the snapshot", LIMIT, || Ok(is_complete(std::fs::read_to_string(&snapshot)?).then_some(())))?;
+    scene.fleet.lab.kill("h1")?;
+    let resolve = || -> Result<_> { Ok(netns::inside(&app, || look_up("alias"))??) };
+    ensure!(resolve().is_err(), "the keeper has answered at once");
+    assert_eq!(wait_for("the keeper answers", LIMIT, || resolve().map(Some))?.addresses.len(), 1);
+    Ok(())
 }
