@@ -33,8 +33,8 @@ pub fn clear(map: &Map) {
     let info = data.info().expect("the kernel describes its maps");
     match map {
         Map::Array(_) | Map::PerCpuArray(_) => {
-            let is_hashed = info.name() == map::CLIENTS.as_bytes();
-            let touched = if is_hashed { info.max_entries() } else { info.max_entries().min(TOUCHED) };
+            let is_sparse = [map::CLIENTS, map::PORT_RINGS].iter().any(|name| info.name() == name.as_bytes());
+            let touched = if is_sparse { info.max_entries() } else { info.max_entries().min(TOUCHED) };
             let mut zeroes = vec![0u8; value_bytes(map, &info) * touched as usize];
             // SAFETY: there is a value of the map's size for each key.
             unsafe { batch(UPDATE_BATCH, data, &mut Vec::from_iter(0..touched), zeroes.as_mut_ptr()) };
