@@ -12,7 +12,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use remuda_api::assignment::{Assignment, Container};
+use remuda_api::assignment::{Assignment, Container, Environment, Fleet};
 use remuda_api::engine::EngineSpec;
 use remuda_dns::view::{Denied, Hidden, Namespaces, Removed};
 use remuda_dns::{Local, View};
@@ -71,6 +71,7 @@ impl Snapshot {
         let containers: Vec<Container> = containers.into_iter().map(without_secrets).collect();
         let with_resolvers = containers.iter().filter(|one| one.engine.is_some());
         let namespaces = with_resolvers.filter_map(|one| Some((one.name.clone(), namespaces(&one.name)?))).collect();
+        let (fleet, environment) = (fleet.map(fleet_without_keys), environment.map(environment_without_logins));
         let zone = Assignment { generation, node_id, fleet, environment, nodes, ..Assignment::default() };
         Snapshot {
             assignment: Assignment { services, endpoints, containers, ..zone },
@@ -116,6 +117,16 @@ fn without_secrets(container: Container) -> Container {
     Container { name, stack, endpoint_id, ip, networks, internal, links, engine, ..Container::default() }
 }
 
+fn fleet_without_keys(fleet: Fleet) -> Fleet {
+    let Fleet { overlay_pools, vip_pools, overlay_prefix6, dns_ip, cluster_domain, .. } = fleet;
+    Fleet { overlay_pools, vip_pools, overlay_prefix6, dns_ip, cluster_domain, ..Fleet::default() }
+}
+
+fn environment_without_logins(environment: Environment) -> Environment {
+    let Environment { id, name, no_egress, has_metadata, .. } = environment;
+    Environment { id, name, no_egress, has_metadata, ..Environment::default() }
+}
+
 /// Writes snapshots in the background. Dropping it writes the last one.
 pub(super) struct Writer(Option<(mpsc::Sender<Source>, JoinHandle<()>)>);
 
@@ -159,5 +170,26 @@ fn write_all(dir: &Path, sources: &mpsc::Receiver<Source>) {
         }
         is_failing = written.is_err();
         due = Instant::now() + PAUSE_MIN.max(began.elapsed() * PAUSE_FACTOR);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_the_fleet_are_left_out() {
+        let (gossip_key, other_gossip_key) = ("secret-1".into(), "secret-2".into());
+        let fleet = Fleet { gossip_key, other_gossip_key, dns_ip: "169.254.169.250".into(), ..Fleet::default() };
+        let snapshot = Snapshot::of(Source {
+            told: Assignment { fleet: Some(fleet), ..Assignment::default() }.into(),
+            local: Local::default(),
+            hidden: Hidden::default(),
+            denied: Denied::default(),
+            removed: Removed::default(),
+            namespaces: Arc::new(|_: &str| None),
+        });
+        let text = serde_json::to_string(&snapshot).unwrap();
+        assert!(text.contains("169.254.169.250") && !text.contains("secret-"), "{text}");
     }
 }
