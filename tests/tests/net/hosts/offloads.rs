@@ -231,16 +231,22 @@ fn virtio_cards_accept_bulk_traffic_on_every_path_and_doctor_notices_a_faulty_on
 }
 
 /// The agent of `h2` sees only a veth, and the virtio card behind it rejects what has a wrong tunnel GSO type.
+///
+/// A tc filter leads to the card, because some kernels clear that type when a packet crosses a veth.
 #[test]
 fn doctor_notices_a_card_that_loses_forwarded_replies() -> Result<()> {
-    let mut site = Site::new("replies", "r h1 h2")?;
-    let card = Card::new([(&site.ns("h1"), "eth0"), (&site.ns("r"), "h1")])?;
-    if !site.sh("r", "ethtool -k h1")?.contains("tx-udp_tnl-segmentation: on") {
+    let mut site = Site::new("replies", "h1 h2")?;
+    let card = Card::new([(&site.ns("h1"), "eth0"), (&site.ns("h2"), "card")])?;
+    if !site.sh("h2", "ethtool -k card")?.contains("tx-udp_tnl-segmentation: on") {
         skip("the tap devices of this kernel have no tunnel segmentation");
         return Ok(());
     }
-    site.cable("h2 eth0 192.168.1.3/24", "r h2")?;
-    site.sh("r", "ip link add br0 up type bridge; ip link set dev h1 master br0 up; ip link set dev h2 master br0")?;
+    site.cable("h2 eth0 192.168.1.3/24", "h2 peer")?;
+    site.sh("h2", "ip link set dev card up")?;
+    for (from, hook, to) in [("eth0", "egress", "card"), ("card", "ingress", "peer")] {
+        let redirect = format!("protocol all u32 match u32 0 0 action mirred egress redirect dev {to}");
+        site.sh("h2", &format!("tc qdisc add dev {from} clsact && tc filter add dev {from} {hook} {redirect}"))?;
+    }
     site.sh("h1", "ip link set eth0 up; ip addr add 192.168.1.2/24 dev eth0")?;
     for host in ["h1", "h2"] {
         site.sh(host, "ip route add default via 192.168.1.1")?;
@@ -252,7 +258,7 @@ fn doctor_notices_a_card_that_loses_forwarded_replies() -> Result<()> {
     };
     wait_for_verdict("fail")?;
     ensure!(card.rejected() > 0, "the card has rejected no packet");
-    site.sh("h2", "ethtool -K eth0 tso off gso off sg off")?;
+    site.sh("h2", "ethtool -K card tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off")?;
     wait_for_verdict("ok")?;
     site.leave()
 }
