@@ -62,12 +62,14 @@ fn a_host_whose_docker_disk_is_full_is_reported_and_gets_no_new_containers() -> 
 
 /// Restarts the host's Docker as Engine 28, with the containerd image store on a small disk, and fills that disk.
 fn a_full_image_store_is_reported(fleet: &Fleet, host: &str) -> Result<()> {
-    let configure = format!("echo '{CONTAINERD_STORE}' > ../../daemon.json");
-    in_volumes(fleet, host, &format!("{configure} && mount -t tmpfs -o size=8m small ../containerd"))?;
+    const LAYERS: &str = "../containerd/daemon/io.containerd.snapshotter.v1.overlayfs";
+    in_volumes(fleet, host, &format!("echo '{CONTAINERD_STORE}' > ../../daemon.json"))?;
     let engine = fleet.lab.engine(host)?.with_env("PATH", ENGINE_28.path()?);
     engine.stop()?;
     engine.start()?;
-    in_volumes(fleet, host, "dd if=/dev/zero of=../containerd/fill bs=1M count=9; true")?;
+    // Not earlier, because a stopping engine unmounts everything below its directory.
+    in_volumes(fleet, host, &format!("mount -t tmpfs -o size=8m small {LAYERS}"))?;
+    in_volumes(fleet, host, &format!("dd if=/dev/zero of={LAYERS}/fill bs=1M count=9; true"))?;
     let full = until_problems(fleet, "disk-full", &[&format!("disk-full:{host}:containerd")])?.remove(0);
     ensure!(text(&full, "message").contains("io.containerd.snapshotter.v1.overlayfs) is full"), "{full}");
     Ok(())
