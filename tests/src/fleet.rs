@@ -77,7 +77,8 @@ impl Assigned {
     pub fn assign(&mut self, services: &[Service], wanted: &[Wanted]) -> Result<()> {
         self.wanted = wanted.to_vec();
         self.services = services.to_vec();
-        self.generation += 1;
+        // An agent numbers each other change of its file itself, and must not reach this number that way.
+        self.generation += 100;
         for index in 0..self.lab.state.hosts.len() {
             let host = format!("h{}", index + 1);
             let told = self.told(self.lab.assignment(&host)?, index);
