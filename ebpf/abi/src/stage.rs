@@ -102,7 +102,15 @@ macro_rules! define {
         }
 
         impl Stage {
-            pub const ALL: [Stage; [$($index),*].len()] = [$(Stage::$stage),*];
+            const DECLARED: &[Stage] = &[$(Stage::$stage),*];
+
+            /// The stages of release ab5e4d23, whose number is part of this type. Use [`Stage::all`].
+            pub const ALL: [Stage; 36] = *Self::DECLARED.first_chunk().unwrap();
+
+            /// Every stage, in the order of their indexes.
+            pub fn all() -> impl Iterator<Item = Stage> {
+                Self::DECLARED.iter().copied()
+            }
 
             /// Its program's name in the object.
             pub const fn program(self) -> &'static str {

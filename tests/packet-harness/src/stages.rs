@@ -29,7 +29,7 @@ pub fn load_programs(ebpf: &mut Ebpf, is_selected: impl Fn(&str, &Program) -> bo
 }
 
 pub(crate) fn set_stages(ebpf: &mut Ebpf) -> Result<()> {
-    for stage in Stage::ALL {
+    for stage in Stage::all() {
         let p: &SchedClassifier = ebpf.program(stage.program()).context(stage.program())?.try_into()?;
         let fd = p.fd()?.try_clone()?;
         ProgramArray::try_from(ebpf.map_mut(map::STAGES).context("STAGES")?)?.set(stage.index(), &fd, 0)?;

@@ -200,7 +200,7 @@ impl Programs {
         }
         let (has_v6, has_policy) = (self.has_v6, self.has_policy);
         // The uplink's ingress program is loaded as a stage.
-        let stages = Stage::ALL.into_iter().filter(|stage| stage.is_needed(has_v6, has_policy)).map(Stage::program);
+        let stages = Stage::all().filter(|stage| stage.is_needed(has_v6, has_policy)).map(Stage::program);
         let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);
         ENTRY_POINTS.into_iter().chain(stages).chain(hooks).try_for_each(|name| self.load_program(name))
     }
@@ -213,7 +213,7 @@ impl Programs {
         capacity::make_room6(maps, &self.pins, &mut self.pinned, self.flows)?;
         self.allocate(map::FLOW_SLOTS6, chunks(self.flows))?;
         let is_new = |stage: Stage| stage.is_v6() && stage.is_needed(true, false);
-        for stage in Stage::ALL.into_iter().filter(|stage| is_new(*stage)) {
+        for stage in Stage::all().filter(|stage| is_new(*stage)) {
             self.load_program(stage.program())?;
         }
         self.put_stages(is_new)?;
@@ -228,7 +228,7 @@ impl Programs {
     /// Puts stages where the others find them. The programs of an agent before this one may find them there, too, so what
     /// they ask has to be in their maps.
     fn put_stages(&mut self, is_wanted: impl Fn(Stage) -> bool) -> Result<(), KernelError> {
-        for stage in Stage::ALL.into_iter().filter(|stage| is_wanted(*stage)) {
+        for stage in Stage::all().filter(|stage| is_wanted(*stage)) {
             let name = stage.program();
             let fd =
                 self.classifier(name)?.fd().and_then(|fd| Ok(fd.try_clone()?)).attempt(|| format!("program {name}"))?;

@@ -39,7 +39,7 @@ pub fn prepare(bench: &mut Bench) -> Result<()> {
     std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("turning forwarding on")?;
     classifier(&mut bench.bench, IDLE)?.load()?;
     classifier(&mut bench.product, program::UPLINK_INGRESS)?.load()?;
-    for stage in Stage::ALL {
+    for stage in Stage::all() {
         let program = classifier(&mut bench.product, stage.program())?;
         if program.fd().is_err() {
             program.load().with_context(|| format!("loading {}", stage.program()))?;

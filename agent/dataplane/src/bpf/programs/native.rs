@@ -14,7 +14,7 @@ use crate::error::{Attempt, KernelError};
 impl Programs {
     /// Loads the stages that are missing. Call this before setting [`HOST_NATIVE`].
     pub(crate) fn serve_native(&mut self) -> Result<(), KernelError> {
-        for stage in Stage::ALL.into_iter().filter(|stage| stage.is_native()) {
+        for stage in Stage::all().filter(|stage| stage.is_native()) {
             if self.is_loaded(stage.program()) || (stage.is_v6() && !self.has_v6) {
                 continue;
             }
@@ -35,7 +35,7 @@ impl Programs {
         if layout::pinned_host(&self.pins).is_some_and(|host| host.flags & HOST_NATIVE != 0) {
             return self.serve_native();
         }
-        for stage in Stage::ALL.into_iter().filter(|stage| stage.is_native()) {
+        for stage in Stage::all().filter(|stage| stage.is_native()) {
             // It fails if the slot is empty.
             let _ = self.stages.clear_index(&stage.index());
             remove_if_there(&self.pins.program(stage.program()))?;

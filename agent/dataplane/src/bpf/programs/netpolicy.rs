@@ -48,7 +48,7 @@ impl Programs {
         let is_missing = |this: &Programs, stage: Stage| {
             stage.is_policy() && stage.is_needed(this.has_v6, true) && !this.is_loaded(stage.program())
         };
-        let missing: Vec<Stage> = Stage::ALL.into_iter().filter(|stage| is_missing(self, *stage)).collect();
+        let missing: Vec<Stage> = Stage::all().filter(|stage| is_missing(self, *stage)).collect();
         if self.has_policy && missing.is_empty() {
             return Ok(());
         }
@@ -75,7 +75,7 @@ impl Programs {
 
     /// Releases the policy stages of an earlier agent that this one does not need, and with them their flow maps.
     pub(super) fn release_unused_policy(&mut self) -> Result<(), KernelError> {
-        for stage in Stage::ALL {
+        for stage in Stage::all() {
             if stage.is_policy() && !stage.is_needed(self.has_v6, self.has_policy) {
                 // It fails if the slot is empty.
                 let _ = self.stages.clear_index(&stage.index());

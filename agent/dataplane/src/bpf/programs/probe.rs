@@ -57,7 +57,7 @@ fn enable_jit_at(setting: &Path) -> Result<(), KernelError> {
 pub fn verify_on_this_kernel() -> Result<(), KernelError> {
     let loaded = EbpfLoader::new().load(&super::kernel_btf::object()?);
     let mut ebpf = loaded.map_err(|error| root_cause(&error)).attempt(|| "create the eBPF maps")?;
-    let stages = Stage::ALL.into_iter().filter(|stage| stage.is_needed(false, true)).map(Stage::program);
+    let stages = Stage::all().filter(|stage| stage.is_needed(false, true)).map(Stage::program);
     // The socket hooks use the newest helpers and are quick to verify, so they go first.
     let hooks = program::SOCKET.into_iter().chain([program::SOCK_RELEASE, program::UPLINK_XDP]);
     for name in hooks.chain(ENTRY_POINTS).chain(stages) {
