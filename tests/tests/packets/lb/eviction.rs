@@ -136,7 +136,9 @@ fn one_port_gets_most_of_a_table_and_only_abandoned_connections_make_room_for_mo
     // Forged segments without a handshake must take no room for long.
     assert!(MANY.take(1_000).all(|port| run(&mut d, path, port, &[(CLIENT, SYN), (CLIENT, FIN)])));
     d.forget_flows().unwrap();
-    let open: Vec<u16> = MANY.take(1_000).filter(|port| run(&mut d, path, *port, HANDSHAKE)).collect();
+    // Other ports, because a slot that still has the key of a forgotten flow is in use again when that flow returns.
+    let open: Vec<u16> = MANY.skip(1_000).take(1_000).filter(|port| run(&mut d, path, *port, HANDSHAKE)).collect();
+    println!("{} connections are open", open.len());
     assert!((210..250).contains(&open.len()), "{} of {CAPACITY}", open.len());
     assert!(open.iter().all(|port| receives_push(&mut d, path, *port)));
     assert_eq!((usage(&d).full_owner, usage(&d).full_tick > 0), (AT_C1.into(), true));
