@@ -23,8 +23,12 @@ pub fn all() -> Vec<u32> {
 pub fn is_alive(pid: u32) -> bool {
     let Some(stat) = stat(pid) else { return false };
     // Its first thread may be dead while others still close its files, and with them its locks.
-    let threads = || fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
-    !matches!(stat.state, 'Z' | 'X') || threads() > 1
+    // A listing of its threads is unreliable while they exit, so this reads the kernel's count.
+    let threads = || {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        status.lines().find_map(|line| line.strip_prefix("Threads:"))?.trim().parse::<u32>().ok()
+    };
+    !matches!(stat.state, 'Z' | 'X') || threads() > Some(1)
 }
 
 /// Its arguments, empty for a kernel thread or one that is gone.

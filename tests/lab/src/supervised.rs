@@ -48,6 +48,7 @@ pub(crate) fn supervised_again(state: &mut State) -> Result<()> {
         find_servers_agent(state);
         let server = state.server.as_ref().context("a server")?;
         let host = state.hosts.iter().find(|host| host.netns == server.netns).context("its host")?;
-        Ok(process::is_alive(host.agent_pid).then_some(()))
+        // The previous agent may still be exiting, but has no arguments any more.
+        Ok((!process::argv(host.agent_pid).is_empty()).then_some(()))
     })
 }
