@@ -217,6 +217,31 @@ fn drops(counted: &std::collections::BTreeMap<&'static str, u64>) -> Vec<&'stati
     names.filter(|n| counted.contains_key(n)).collect()
 }
 
+/// The bytes for a comparison. A congestion mark on an arriving tunnel packet moves to the inner header before any other
+/// check, so for such a packet this clears the ECN bits and checksums of both headers.
+fn apart_from_ecn(bytes: &[u8], hook: usize, arrived: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    if hook == 1 && arrived.get(15).is_some_and(|class| class & 1 != 0) {
+        let inner: &[(usize, u8)] =
+            if arrived.get(62) == Some(&0x86) { &[(65, 0x30)] } else { &[(65, 3), (74, 0xff), (75, 0xff)] };
+        for (at, bits) in [(15, 3), (24, 0xff), (25, 0xff)].iter().chain(inner) {
+            if let Some(byte) = bytes.get_mut(*at) {
+                *byte &= !bits;
+            }
+        }
+    }
+    bytes
+}
+
+#[test]
+fn a_marked_tunnel_packet_that_is_dropped_changes_only_in_its_ecn_bits() {
+    let mut p = from_peer();
+    (p[15], p[38]) = (61, 1);
+    let (verdict, out) = run(&model(), 1, &p, 64);
+    assert!(matches!(verdict, Verdict::Drop(_)) && out[15] == 60);
+    assert_eq!(apart_from_ecn(&out, 1, &p), apart_from_ecn(&p, 1, &p));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
     #[test]
@@ -238,11 +263,12 @@ proptest! {
             (v, out, m.take_counters())
         });
         let is_only_a_drop = counted.len() == 1;
+        let (after, before) = (apart_from_ecn(&out, hook, &p), apart_from_ecn(&p, hook, &p));
         match v {
             Verdict::Drop(r) => {
                 prop_assert_eq!(drops(&counted), [r.name()]);
                 // Without room for it, half an answer may be dropped.
-                prop_assert!(!is_only_a_drop || out == p || room < 28, "a drop without any other event changes nothing");
+                prop_assert!(!is_only_a_drop || after == before || room < 28, "a drop without any other event changes nothing");
             }
             // Its sender was told of the drop.
             _ if counted.contains_key("refused") => prop_assert_eq!(drops(&counted).len(), 1),
@@ -259,7 +285,7 @@ proptest! {
             }
             // In its place: only the outer header and the label are others.
             Verdict::Leave(_) if counted.contains_key("handed_on") || counted.contains_key("handed_back") => {
-                prop_assert_eq!(out.get(64..), p.get(64..), "the inner packet is untouched");
+                prop_assert_eq!(after.get(64..), before.get(64..), "the inner packet is untouched");
             }
             Verdict::Leave(_) | Verdict::Endpoint { .. } | Verdict::HostStack { .. } => {
                 let popped = if counted.contains_key("popped") { 50 } else { 0 };
