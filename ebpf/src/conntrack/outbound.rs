@@ -11,6 +11,7 @@ use crate::{
 };
 use remuda_abi::{
     addr::PROTO_TCP,
+    connection::EPHEMERAL_PORT_FIRST,
     counter::{Counter, DropReason},
     endpoint::{ENDPOINT_HOST, Endpoint},
     flow::{CONNTRACK_KEEPS_PORT, CONNTRACK_UNTRANSLATED, Conntrack, FlowKey, FlowState},
@@ -20,8 +21,6 @@ use remuda_abi::{
     tunnel::KEEP_PORT_MARK,
 };
 
-/// The start of Linux's default ephemeral range. A lower source port was chosen by the program.
-const EPHEMERAL_FIRST: u16 = 32_768;
 /// With one of these flags, the frontend may drop a reply or give it to another program.
 const FILTERING: u16 = FRONTEND_BY_PORT | FRONTEND_RANGES | FRONTEND_FIREWALL | FRONTEND_HANDOVER;
 
@@ -64,7 +63,8 @@ pub(crate) fn admit<W: Width, H: Hook, T: TablesOf<W>>(
         flags |= CONNTRACK_KEEPS_PORT;
     }
     // A container often dials before it is healthy, so a port that may be served later needs an entry too.
-    if !is_tcp || from.flags & ENDPOINT_HOST != 0 || !(is_published || port < EPHEMERAL_FIRST || t.is_served(&at)) {
+    if !is_tcp || from.flags & ENDPOINT_HOST != 0 || !(is_published || port < EPHEMERAL_PORT_FIRST || t.is_served(&at))
+    {
         return Ok(());
     }
     if let Err(reason) = admission::from_endpoint(t, host, from.id) {

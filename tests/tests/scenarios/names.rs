@@ -80,7 +80,7 @@ fn every_spelling_of_a_name_answers_and_other_types_are_nodata() {
         let whole = dig(&client, &["+noall", "+comments", "+authority", kind, "web"]).join("\n");
         assert!(whole.contains("NOERROR") && whole.contains("SOA"), "{kind} of web: {whole}");
     }
-    let unknown = dig(&client, &["+noall", "+comments", "nobody.web.hms"]).join("\n");
+    let unknown = dig(&client, &["+noall", "+comments", "missing.web.hms"]).join("\n");
     assert!(unknown.contains("NXDOMAIN"), "{unknown}");
     assert_eq!(dig(&client, &["+short", "+tcp", "web"]).len(), 3, "over TCP");
 }
