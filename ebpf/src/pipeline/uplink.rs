@@ -79,6 +79,9 @@ pub(crate) fn arrives6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Result<Verdict, 
     let host = t.host().ok_or(Stop::Pass)?;
     p.pull(V6::HEADERS_BYTES);
     let flow = parse::flow::<V6, H>(p, ETH_BYTES).map_err(|_| Stop::Pass)?;
+    if !t.is_published(flow.ip.proto, u16::from_be(flow.dst_port_be())) {
+        direct::reclaim(p, t, host, &flow);
+    }
     from_outside(p, t, host, flow)
 }
 
@@ -160,7 +163,7 @@ fn from_outside<W: Width, H: Hook, T: TablesOf<W>>(
         let sockets = if has_stage { Sockets::Unasked } else { conntrack::asked(p) };
         return published::from_client(p, t, host, &mut flow, &frontend, sockets, is_by_source && !has_stage);
     }
-    // VERIFIER: in the IPv6 program, this call makes LLVM spill a register that was never written.
+    // VERIFIER: the IPv6 program has done this earlier. Here, LLVM would spill a register that was never written.
     if W::ETHER_TYPE == ETH_IPV4 {
         direct::reclaim(p, t, host, &flow);
     }

@@ -1,7 +1,7 @@
 //! A fleet with an IPv6 prefix: containers, VIPs and published ports over real traffic.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -228,6 +228,14 @@ fn a_backend_in_the_hosts_own_namespace_is_reached_over_ipv6_through_both_hosts(
     for host in [1, 2] {
         let answer = ask_tcp(&pair.client(), &format!("[{}]:9090", underlay6(host)))?;
         assert_eq!((answer.server.as_str(), answer.client.ip()), ("h2", underlay6(100).into()));
+    }
+    // A direct flow can reuse the source port of one through the published port.
+    pair.apply(2, &[frontend(FrontendKey::Published { protocol: 17, port: 9090 }, 10, 9000, &[300])])?;
+    let socket = netns::inside(&pair.client(), || UdpSocket::bind("[::]:0"))??;
+    socket.set_read_timeout(Some(Duration::from_secs(20)))?;
+    for to in [9090, 9000].map(|port| SocketAddr::from((underlay6(2), port))) {
+        socket.send_to(b"?", to)?;
+        assert_eq!(socket.recv_from(&mut [0; 128])?.1, to);
     }
     Ok(())
 }
