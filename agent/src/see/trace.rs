@@ -192,15 +192,16 @@ fn at_socket(scene: &Scene, endpoint_id: u32, tuple: &mut Tuple) -> Result<Optio
     Ok(Some(hop))
 }
 
-/// An IPv6 address outside of the fleet's prefix is none that the hooks translate.
 fn dial(scene: &Scene, live: &Live<&LiveMaps>, owner: &SocketEndpoint, tuple: &Tuple) -> socket::To {
-    let Some(ip_be) = scene.names.inside(tuple.dst).map(be) else { return socket::To::Leave };
     let (port_be, choice) = (tuple.dst_port.to_be(), socket::Choice::Free(scene.random));
-    let meant_be = socket::meant(live, owner, ip_be);
-    match tuple.dst {
-        IpAddr::V4(_) => socket::dial(live, owner, meant_be, port_be, tuple.protocol, choice),
-        IpAddr::V6(_) => socket::dial6(live, owner, meant_be, port_be, tuple.protocol, choice),
-    }
+    let to = match (scene.names.inside(tuple.dst).map(be), tuple.dst) {
+        (Some(ip_be), dst) => Some(socket::Destination::new(socket::meant(live, owner, ip_be), port_be, dst.is_ipv6())),
+        (None, IpAddr::V6(ip)) => {
+            socket::Destination::of_host6(live, owner, remuda_abi::addr::Ip6::new(ip.octets()), port_be, tuple.protocol)
+        }
+        (None, IpAddr::V4(_)) => None,
+    };
+    to.map_or(socket::To::Leave, |to| socket::resolve(live, owner, &to, tuple.protocol, choice))
 }
 
 /// Of either family; a mapped IPv4 address (`::ffff:192.0.2.1`) is what it maps.

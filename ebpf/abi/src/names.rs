@@ -78,6 +78,8 @@ pub mod map {
     pub const PEER: &str = "PEER";
     /// LRU hash: [`crate::socket::RevKey`] -> [`crate::socket::Dialled`].
     pub const REV: &str = "REV";
+    /// Hash: [`crate::frontend::address_id_be`] of a host's IPv6 address -> [`crate::addr::Ip6`].
+    pub const DIALLED6: &str = "DIALLED6";
     /// Hash: a member's address (u32, `_be`) -> [`crate::rescue::Rescue`].
     pub const RESCUES4: &str = "RESCUES4";
     /// LRU hash: [`crate::policy::AffinityKey`] -> [`crate::policy::Affinity`].
@@ -214,6 +216,7 @@ pub mod map {
         SEEN,
         PEER,
         REV,
+        DIALLED6,
         RESCUES4,
         FRAGMENTS4,
         ANSWERS,

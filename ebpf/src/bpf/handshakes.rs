@@ -84,15 +84,17 @@ fn established(outcomes: *mut Outcomes, round_trip_us: u32, retransmits: u32) {
 /// Counts the reset of an established connection, unless newer sockets have displaced the record of its peer.
 #[inline(always)]
 pub fn reset(socket_cookie: u64) {
-    let key = if let Some(seen) = seen(socket_cookie) {
-        OutcomeKey::new(seen.real_ip_be, seen.real_port_be)
+    let (ip_be, port_be) = if let Some(seen) = seen(socket_cookie) {
+        (seen.real_ip_be, seen.real_port_be)
     } else if let Some(key) = connections::peer_of(socket_cookie) {
         let [first, _, _, last] = key.peer_be.words_be();
-        OutcomeKey::new(if key.flags & CONNECTION_V6 == 0 { first } else { last }, key.port_be)
+        (if key.flags & CONNECTION_V6 == 0 { first } else { last }, key.port_be)
     } else {
         return;
     };
-    if let Some(outcomes) = entry(&key).filter(|outcomes| counts_sockets(*outcomes)) {
+    // Resets are only added up, so their family does not matter.
+    let found = entry(&OutcomeKey::new(ip_be, port_be)).or_else(|| entry(&OutcomeKey::of_family(ip_be, port_be, true)));
+    if let Some(outcomes) = found.filter(|outcomes| counts_sockets(*outcomes)) {
         note(outcomes, Outcome::Reset);
     }
 }
@@ -125,5 +127,5 @@ fn peer(c: &SockOpsContext) -> Option<OutcomeKey> {
     }
     let (first, second, third) = (field!(c, remote_ip6[0]), field!(c, remote_ip6[1]), field!(c, remote_ip6[2]));
     let [x, y, z] = if first == 0 { [0, 0, MAPPED] } else { Maps.host()?.prefix6_be };
-    (first == x && second == y && third == z).then_some(OutcomeKey::new(last_be, port_be))
+    (first == x && second == y && third == z).then_some(OutcomeKey::of_family(last_be, port_be, first != 0))
 }

@@ -247,7 +247,8 @@ fn write_packet(d: &Decision) {
 #[inline(always)]
 pub fn socket<const LOG: bool>(hook: Hook, endpoint_id: u32, proto: u8, is_native: bool, peer: &Peer) {
     const MAPPED_PREFIX_BE: [u32; 3] = [0, 0, 0xffff_u32.to_be()];
-    if !LOG {
+    // A record has no room for a dialled IPv6 address outside the fleet's prefix.
+    if !LOG || (is_native && remuda_abi::frontend::is_address_id(peer.dialled_ip_be)) {
         return;
     }
     let prefix_be = Maps.host().filter(|_| is_native).map_or(MAPPED_PREFIX_BE, |host| host.prefix6_be);

@@ -106,6 +106,10 @@ pub static PEER: SkStorage<Peer> = SkStorage::new();
 /// (UDP socket, backend) -> frontend and the reverse, for sockets with several. Written by the programs.
 #[btf_map]
 pub static REV: LruHashMap<RevKey, Dialled, 16384> = LruHashMap::new();
+/// ID -> the IPv6 address of a host at which a host process has dialled a published port. Written by the programs; full:
+/// a further address is not translated.
+#[btf_map]
+pub static DIALLED6: HashMap<u32, remuda_abi::addr::Ip6, 4096, LAZY> = HashMap::new();
 /// Member's address -> who stands in for it. Written by the agent; full: no further member is remembered.
 #[btf_map]
 static RESCUES4: HashMap<u32, Rescue, { RESCUES_MAX }, LAZY> = HashMap::new();

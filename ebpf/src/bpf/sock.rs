@@ -1,13 +1,14 @@
 //! The socket hooks: dialled address in, backend out, and the dialled address shown again.
 //!
 //! v4 and v4-mapped v6 sockets (`::ffff:a.b.c.d`, what Java opens) are one code path; where the address
-//! lies in the context is the difference. An address in the fleet's IPv6 prefix is its last word: only that is replaced. TCP's note is a direct-mapped array that only getpeername reads
+//! lies in the context is the difference. An address in the fleet's IPv6 prefix is its last word, and a host's IPv6
+//! address is its ID. TCP's note is a direct-mapped array that only getpeername reads
 //! (293 ns per connect; socket storage costs 975), and who learns that the connection failed; UDP's is socket storage,
 //! written once per socket.
 
 use crate::bpf::{
     connections, log,
-    maps::{Maps, NETNS, PEER, REV, SEEN, count},
+    maps::{DIALLED6, Maps, NETNS, PEER, REV, SEEN, count},
     open::count_open,
 };
 use aya_ebpf::{
@@ -17,8 +18,9 @@ use aya_ebpf::{
     programs::SockAddrContext,
 };
 use remuda_abi::{
-    addr::{PROTO_TCP, PROTO_UDP, RELAY_IP_BE},
+    addr::{Ip6, PROTO_TCP, PROTO_UDP, RELAY_IP_BE},
     counter::Counter,
+    frontend::is_address_id,
     hash::socket_hash,
     log::Hook,
     socket::*,
@@ -26,7 +28,8 @@ use remuda_abi::{
 };
 use remuda_ebpf::{
     socket::{
-        Choice, To, datagram_peer, dial, dial6, kept_port_be, leads_to_dialled, meant, member_at, per_packet_peer,
+        Choice, Destination, To, datagram_peer, kept_port_be, leads_to_dialled, meant, member_at, per_packet_peer,
+        resolve,
     },
     tables::Tables,
 };
@@ -55,17 +58,19 @@ pub fn connect(c: &SockAddrContext, v6: bool) -> i32 {
 
 #[inline(always)]
 fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool) -> i32 {
-    let Some(Address { ip_be, port_be, is_native }) = address(c, v6) else { return ALLOW };
     let proto = proto(c);
+    let Some(mut to) = destination(c, e, v6, proto) else { return ALLOW };
+    let Destination { ip_be, port_be, is_v6: is_native, .. } = to;
     // SAFETY: no arguments.
     let random = unsafe { bpf_get_prandom_u32() };
     let meant_be = meant(&Maps, e, ip_be);
-    match ask(e, meant_be, port_be, is_native, proto, Choice::Free(random)) {
+    to.ip_be = meant_be;
+    match resolve(&Maps, e, &to, proto, Choice::Free(random)) {
         To::Leave => {}
         To::Refuse => return reject::<LOG>(Hook::Connect, e, proto, Address { ip_be, port_be, is_native }),
         To::Unserved { traffic } => {
             if proto == PROTO_UDP
-                && let Some(real_ip_be) = per_packet_peer(&Maps, e, meant_be, bound_ip_be(c))
+                && let Some(real_ip_be) = per_packet_peer(&Maps, e, meant_be, 0)
                 && leads_to_dialled(&Maps, e, real_ip_be, meant_be, port_be)
             {
                 // The `endpoint` program rejects each datagram until the service has a backend.
@@ -87,7 +92,7 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
             // The `endpoint` program chooses again, and could choose a backend that it cannot reach from the host.
             if proto == PROTO_UDP
                 && !(is_off_overlay && e.flags & SOCKET_HOST != 0)
-                && let Some(frontend_ip_be) = datagram_peer(&Maps, e, meant_be, real_ip_be, bound_ip_be(c))
+                && let Some(frontend_ip_be) = datagram_peer(&Maps, e, meant_be, real_ip_be, 0)
                 && leads_to_dialled(&Maps, e, frontend_ip_be, meant_be, port_be)
             {
                 // The `endpoint` program chooses the backend and counts the flow.
@@ -104,7 +109,7 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
                 remember_udp(c, note)
             }
             count(reason(ip_be, meant_be));
-            put(c, v6, note.real_ip_be, note.real_port_be);
+            put_backend(c, v6, is_native, &note);
             log::socket::<LOG>(Hook::Connect, e.endpoint_id, proto, is_native, &note);
         }
     }
@@ -124,10 +129,12 @@ pub fn sendmsg(c: &SockAddrContext, v6: bool) -> i32 {
 
 #[inline(always)]
 fn on_sendmsg<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool) -> i32 {
-    let Some(Address { ip_be, port_be, is_native }) = address(c, v6) else { return ALLOW };
+    let Some(mut to) = destination(c, e, v6, PROTO_UDP) else { return ALLOW };
+    let Destination { ip_be, port_be, is_v6: is_native, .. } = to;
     let cookie = cookie(c);
     let meant_be = meant(&Maps, e, ip_be);
-    match ask(e, meant_be, port_be, is_native, PROTO_UDP, Choice::Fixed(socket_hash(cookie, ip_be))) {
+    to.ip_be = meant_be;
+    match resolve(&Maps, e, &to, PROTO_UDP, Choice::Fixed(socket_hash(cookie, ip_be))) {
         To::Leave => remember_direct(c, cookie, ip_be, port_be),
         To::Refuse | To::Unserved { .. } => {
             return reject::<LOG>(Hook::Sendmsg, e, PROTO_UDP, Address { ip_be, port_be, is_native });
@@ -138,7 +145,7 @@ fn on_sendmsg<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
                 Maps.flow_began(traffic);
             }
             count(reason(ip_be, meant_be));
-            put(c, v6, note.real_ip_be, note.real_port_be);
+            put_backend(c, v6, is_native, &note);
             log::socket::<LOG>(Hook::Sendmsg, e.endpoint_id, PROTO_UDP, is_native, &note);
         }
     }
@@ -151,13 +158,13 @@ pub fn recvmsg(c: &SockAddrContext, v6: bool) -> i32 {
     let Some(note) = udp_note(c) else { return ALLOW };
     let Some(Address { ip_be, port_be, .. }) = address(c, v6) else { return ALLOW };
     if note.real_ip_be == ip_be && note.real_port_be == port_be {
-        put(c, v6, note.dialled_ip_be, note.dialled_port_be);
+        put_dialled(c, v6, note.dialled_ip_be, note.dialled_port_be);
         return ALLOW;
     }
     let key = RevKey { socket_cookie: cookie(c), real_ip_be: ip_be, real_port_be: port_be, pad: 0 };
     // SAFETY: copied at once.
     if let Some(d) = unsafe { REV.get(key) }.copied() {
-        put(c, v6, d.ip_be, d.port_be);
+        put_dialled(c, v6, d.ip_be, d.port_be);
     }
     ALLOW
 }
@@ -168,17 +175,9 @@ pub fn getpeername(c: &SockAddrContext, v6: bool) -> i32 {
     let Some(note) = note else { return ALLOW };
     let Some(Address { ip_be, port_be, .. }) = address(c, v6) else { return ALLOW };
     if note.real_ip_be == ip_be && note.real_port_be == port_be {
-        put(c, v6, note.dialled_ip_be, note.dialled_port_be);
+        put_dialled(c, v6, note.dialled_ip_be, note.dialled_port_be);
     }
     ALLOW
-}
-
-#[inline(always)]
-fn ask(e: &SocketEndpoint, ip_be: u32, port_be: u16, is_native: bool, proto: u8, choice: Choice) -> To {
-    if is_native {
-        return dial6(&Maps, e, ip_be, port_be, proto, choice);
-    }
-    dial(&Maps, e, ip_be, port_be, proto, choice)
 }
 
 /// What a socket is counted as that is connected elsewhere than it asked.
@@ -360,13 +359,6 @@ fn cookie(c: &SockAddrContext) -> u64 {
     unsafe { bpf_get_socket_cookie(c.as_ptr()) }
 }
 
-/// The socket's local IPv4 address; 0 if it has none yet.
-#[inline(always)]
-fn bound_ip_be(c: &SockAddrContext) -> u32 {
-    // SAFETY: a live context, which always has a socket.
-    load(unsafe { &raw const (*(*c.sock_addr).__bindgen_anon_1.sk).src_ip4 })
-}
-
 /// By the socket's type, not its protocol: MPTCP says 262.
 #[inline(always)]
 fn proto(c: &SockAddrContext) -> u8 {
@@ -411,6 +403,58 @@ fn address(c: &SockAddrContext, v6: bool) -> Option<Address> {
     };
     // SAFETY: as above.
     Some(Address { ip_be, port_be: load(unsafe { &raw const (*s).user_port }) as u16, is_native })
+}
+
+/// [`address`], or a host's IPv6 address. That is recorded under its ID, for [`put_dialled`].
+#[inline(always)]
+fn destination(c: &SockAddrContext, e: &SocketEndpoint, v6: bool, proto: u8) -> Option<Destination> {
+    if let Some(Address { ip_be, port_be, is_native }) = address(c, v6) {
+        return Some(Destination::new(ip_be, port_be, is_native));
+    }
+    let s = c.sock_addr;
+    // SAFETY (both): a live context; fields the hook may read.
+    let word = |i: usize| load(unsafe { (&raw const (*s).user_ip6).cast::<u32>().add(i) });
+    let port_be = load(unsafe { &raw const (*s).user_port }) as u16;
+    let ip_be = Ip6::of_words_be([word(0), word(1), word(2), word(3)]);
+    let to = Destination::of_host6(&Maps, e, ip_be, port_be, proto)?;
+    (DIALLED6.get_ptr(to.ip_be).is_some() || DIALLED6.insert(to.ip_be, ip_be, 0).is_ok()).then_some(to)
+}
+
+/// Over IPv6, a backend is in the fleet's prefix, and the dialled address may not be.
+#[inline(always)]
+fn put_backend(c: &SockAddrContext, v6: bool, is_native: bool, note: &Peer) {
+    put(c, v6, note.real_ip_be, note.real_port_be);
+    if v6
+        && is_native
+        && let Some(host) = Maps.host()
+    {
+        put_prefix(c, host.prefix6_be);
+    }
+}
+
+#[inline(always)]
+fn put_dialled(c: &SockAddrContext, v6: bool, ip_be: u32, port_be: u16) {
+    put(c, v6, ip_be, port_be);
+    if v6
+        && is_address_id(ip_be)
+        // SAFETY: copied at once.
+        && let Some([w, x, y, z]) = unsafe { DIALLED6.get(ip_be) }.map(|ip_be| ip_be.words_be())
+    {
+        put_prefix(c, [w, x, y]);
+        put(c, v6, z, port_be);
+    }
+}
+
+/// Writes the first three words of user_ip6, which is at 8. VERIFIER: see [`put`].
+#[inline(always)]
+fn put_prefix(c: &SockAddrContext, [x, y, z]: [u32; 3]) {
+    let s: *mut bpf_sock_addr = c.sock_addr;
+    // SAFETY: a live context and fields the hook may write.
+    unsafe {
+        core::arch::asm!("*(u32 *)({0} + 8) = {1}", in(reg) s, in(reg) u64::from(x), options(nostack));
+        core::arch::asm!("*(u32 *)({0} + 12) = {1}", in(reg) s, in(reg) u64::from(y), options(nostack));
+        core::arch::asm!("*(u32 *)({0} + 16) = {1}", in(reg) s, in(reg) u64::from(z), options(nostack));
+    }
 }
 
 /// VERIFIER: the context is read word by word, at the width given.

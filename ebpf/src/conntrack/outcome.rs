@@ -2,7 +2,7 @@
 
 use crate::{
     conntrack::state,
-    packet::width::Width,
+    packet::{ETH_IPV4, width::Width},
     tables::{Addresses, Tables, TablesOf},
 };
 use remuda_abi::{
@@ -38,6 +38,7 @@ pub(super) fn failed<W: Width, T: Tables>(t: &T, key: &FlowKey<W::Addr>, flow_st
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(super) fn note<W: Width, T: Tables>(t: &T, key: &FlowKey<W::Addr>, outcome: Outcome) {
     if key.proto == PROTO_TCP {
-        t.note_outcome(&OutcomeKey::new(W::last_word(key.src_be), key.src_port_be), outcome);
+        let is_v6 = W::ETHER_TYPE != ETH_IPV4;
+        t.note_outcome(&OutcomeKey::of_family(W::last_word(key.src_be), key.src_port_be, is_v6), outcome);
     }
 }

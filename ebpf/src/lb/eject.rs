@@ -18,10 +18,10 @@ const SAMPLE: u32 = 4;
 ///
 /// If more than half of the backends fail, the cause is probably load, the client or the port, and `first` is kept.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub fn around<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)) -> (u32, Backend) {
+pub fn around<T: Tables>(t: &T, f: &Frontend, d: &Dialler, is_v6: bool, first: (u32, Backend)) -> (u32, Backend) {
     if d.proto != PROTO_TCP
         || t.host().is_none_or(|host| host.flags & HOST_EJECTS == 0)
-        || !is_avoided(t, f, d, &first.1)
+        || !is_avoided(t, f, d, is_v6, &first.1)
     {
         return first;
     }
@@ -37,7 +37,7 @@ pub fn around<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)
         let offset = i.wrapping_mul(count).checked_div(size).unwrap_or(0);
         let Some(index) = offset.wrapping_add(start).checked_rem(count) else { break };
         let Ok((id, backend)) = lb::member(t, f, index) else { break };
-        if !is_avoided(t, f, d, &backend) {
+        if !is_avoided(t, f, d, is_v6, &backend) {
             good += 1;
             // Reservoir sampling, so that the avoided backend's share is spread evenly.
             if any.is_multiple_of(good) {
@@ -58,8 +58,8 @@ pub fn around<T: Tables>(t: &T, f: &Frontend, d: &Dialler, first: (u32, Backend)
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn is_avoided<T: Tables>(t: &T, f: &Frontend, d: &Dialler, backend: &Backend) -> bool {
-    t.is_avoided(&OutcomeKey::new(backend.ip_be, backend_port_be(f, backend, d.port_be)))
+fn is_avoided<T: Tables>(t: &T, f: &Frontend, d: &Dialler, is_v6: bool, backend: &Backend) -> bool {
+    t.is_avoided(&OutcomeKey::of_family(backend.ip_be, backend_port_be(f, backend, d.port_be), is_v6))
 }
 
 #[cfg(test)]
@@ -71,6 +71,11 @@ mod eject_tests {
 
     /// How many of 3,000 connections to `port` each of `count` backends gets, if those in `failing` fail at port 80.
     fn spread(count: u32, failing: &[u32], flags: u16, port: u16) -> Vec<u32> {
+        spread_in(false, count, failing, flags, port)
+    }
+
+    /// The failures are always those of IPv4.
+    fn spread_in(is_v6: bool, count: u32, failing: &[u32], flags: u16, port: u16) -> Vec<u32> {
         let host = Host { abi_version: 1, flags, ..Host::default() };
         let mut model = Model { host, lists: (1..=count).collect(), ..Model::default() };
         model.backends.extend((1..=count).map(|id| (id, Backend { ip_be: id, ..Backend::default() })));
@@ -79,7 +84,7 @@ mod eject_tests {
         let mut counts = std::vec![0; count as usize];
         for any in (0..3000).map(|n| flow_hash(7, n, 0, 0)) {
             let d = Dialler { any, endpoint_id: 9, port_be: port.to_be(), proto: PROTO_TCP, is_counted: false };
-            let (id, _) = around(&model, &frontend, &d, lb::from_list(&model, &frontend, any).unwrap());
+            let (id, _) = around(&model, &frontend, &d, is_v6, lb::from_list(&model, &frontend, any).unwrap());
             counts[id as usize - 1] += 1;
         }
         counts
@@ -97,6 +102,7 @@ mod eject_tests {
     fn nothing_is_avoided_at_other_ports_without_the_setting_or_if_most_backends_fail() {
         let plain = spread(3, &[], HOST_EJECTS, 80);
         assert_eq!(spread(3, &[1], HOST_EJECTS, 81), plain);
+        assert_eq!(spread_in(true, 3, &[1], HOST_EJECTS, 80), plain, "in the other family");
         assert_eq!(spread(3, &[1], 0, 80), plain);
         assert_eq!(spread(3, &[1, 2], HOST_EJECTS, 80), plain);
     }

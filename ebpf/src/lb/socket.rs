@@ -6,19 +6,20 @@ use crate::{
         self, guard,
         policy::{self, Dialler},
     },
-    packet::width::V4,
+    packet::{ipv6::V6, width::V4},
     tables::{Addresses, Tables},
 };
 use remuda_abi::{
     addr::{
-        DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, METADATA_LISTEN_PORT, METADATA_PORT, PROTO_TCP, PROTO_UDP, RELAY_IP_BE,
+        DNS_IP_BE, DNS_PORT, DOCKER_DNS_IP_BE, Ip6, METADATA_LISTEN_PORT, METADATA_PORT, PROTO_TCP, PROTO_UDP,
+        RELAY_IP_BE,
     },
     admission::Budget,
     counter::DropReason,
-    frontend::{Backend, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, Frontend, Policy, backend_port_be},
+    frontend::{Backend, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, Frontend, Policy, backend_port_be, is_address_id},
     host::HOST_RESCUES,
     netpolicy::HOST_POLICY,
-    route::RouteKind,
+    route::{Route, RouteKind},
     socket::*,
 };
 
@@ -72,51 +73,128 @@ pub fn meant<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32) -> u32 {
     }
 }
 
-/// The VIP-prefix test comes first: ordinary connections pay it and one bit of the published ports.
+/// The address that a socket names.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Destination {
+    /// The IPv4 address, the last word of one in the fleet's IPv6 prefix, or the ID of a host's IPv6 address.
+    pub ip_be: u32,
+    pub port_be: u16,
+    pub is_v6: bool,
+    /// The route of a host's IPv6 address, which the IPv4 maps do not have. Zero for any other address.
+    route6: Route,
+}
+
+impl Destination {
+    /// An IPv4 address, or with `is_v6` an address in the fleet's prefix.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    pub fn new(ip_be: u32, port_be: u16, is_v6: bool) -> Destination {
+        Destination { ip_be, port_be, is_v6, route6: Route::default() }
+    }
+
+    /// An IPv6 address outside the fleet's prefix. `None` unless a host process dials a published port there.
+    /// The packets of containers are translated one by one.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    pub fn of_host6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: Ip6, port_be: u16, proto: u8) -> Option<Destination> {
+        if e.flags & SOCKET_HOST == 0 || !t.is_published(proto, u16::from_be(port_be)) {
+            return None;
+        }
+        let host = t.host().filter(|host| host.has_ipv6())?;
+        let is_loopback = ip_be.high == 0 && ip_be.low == 1_u64.to_be();
+        let route6 = match is_loopback {
+            true => Route::new(RouteKind::HostAddress, host.node_id, 0),
+            false => Addresses::<V6>::route(t, e.vni, ip_be)?,
+        };
+        let ip_be = remuda_abi::frontend::address_id_be(ip_be);
+        lb::is_host_address(Some(route6)).then_some(Destination { ip_be, port_be, is_v6: true, route6 })
+    }
+
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn is_host6(&self) -> bool {
+        self.route6.kind != 0
+    }
+}
+
+/// [`resolve`] for an IPv4 address.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn dial<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {
-    if ip_be & e.vip_mask_be == e.vip_net_be {
-        if let Some(f) = lb::vip(t, e.vni, ip_be, port_be, proto) {
-            return backend(t, e, &f, port_be, proto, choice);
-        }
-        // In a Kubernetes cluster, the DNS server has an address in the VIP pool.
-        let is_dns =
-            Addresses::<V4>::route(t, e.vni, ip_be).is_some_and(|route| matches!(route.kind(), RouteKind::Dns));
-        return if is_dns { To::Leave } else { To::Refuse };
-    }
-    if ip_be == DOCKER_DNS_IP_BE && port_be == DNS_PORT.to_be() && e.flags & SOCKET_HOST == 0 {
-        return fixed(DNS_IP_BE, port_be);
-    }
-    if ip_be == DNS_IP_BE && port_be == METADATA_PORT.to_be() && proto == PROTO_TCP {
-        return fixed(ip_be, METADATA_LISTEN_PORT.to_be());
-    }
-    if !t.is_published(proto, u16::from_be(port_be)) {
+    resolve(t, e, &Destination::new(ip_be, port_be, false), proto, choice)
+}
+
+/// [`resolve`] for an address in the fleet's IPv6 prefix, by its last word.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn dial6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {
+    resolve(t, e, &Destination::new(ip_be, port_be, true), proto, choice)
+}
+
+/// Where to connect a socket. Over IPv6, the backend has its address in the fleet's prefix.
+///
+/// The test for a VIP comes first: ordinary connections pay for it and for one bit of the published ports.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn resolve<T: Tables>(t: &T, e: &SocketEndpoint, to: &Destination, proto: u8, choice: Choice) -> To {
+    let Destination { ip_be, port_be, is_v6, .. } = *to;
+    let f = if ip_be & e.vip_mask_be == e.vip_net_be && !to.is_host6() {
+        let Some(f) = lb::vip(t, e.vni, ip_be, port_be, proto) else {
+            // In a Kubernetes cluster, the DNS server has an address in the VIP pool.
+            let is_dns =
+                Addresses::<V4>::route(t, e.vni, ip_be).is_some_and(|route| matches!(route.kind(), RouteKind::Dns));
+            return if is_dns { To::Leave } else { To::Refuse };
+        };
+        f
+    } else if is_v6 && !to.is_host6() {
         return To::Leave;
+    } else if ip_be == DOCKER_DNS_IP_BE && port_be == DNS_PORT.to_be() && e.flags & SOCKET_HOST == 0 {
+        return fixed(DNS_IP_BE, port_be);
+    } else if ip_be == DNS_IP_BE && port_be == METADATA_PORT.to_be() && proto == PROTO_TCP {
+        return fixed(ip_be, METADATA_LISTEN_PORT.to_be());
+    } else {
+        let Some(f) = published(t, e, to, proto) else { return To::Leave };
+        // The host's own stack, or the host that has the address, handles these as for an outside client.
+        if is_v6 && (f.list_count == 0 || f.flags & FRONTEND_OFF_OVERLAY != 0) {
+            return To::Leave;
+        }
+        // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
+        let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;
+        if is_asleep && is_at_relay(&f) && e.flags & SOCKET_HOST != 0 && proto == PROTO_TCP {
+            return fixed(RELAY_IP_BE, port_be);
+        }
+        f
+    };
+    // VERIFIER: the choice is the costliest part of a hook, so all kinds of address share this call.
+    let chosen = backend(t, e, &f, to, proto, choice);
+    let To::Backend { ip_be, .. } = chosen else { return chosen };
+    // Only endpoints have an address in the prefix.
+    let is_endpoint = || Addresses::<V4>::route(t, e.vni, ip_be).is_some_and(|r| matches!(r.kind(), RouteKind::Block));
+    if !is_v6 || is_endpoint() { chosen } else { To::Refuse }
+}
+
+/// The published port that a socket reaches without translation of its packets.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn published<T: Tables>(t: &T, e: &SocketEndpoint, to: &Destination, proto: u8) -> Option<Frontend> {
+    let Destination { ip_be, port_be, .. } = *to;
+    if !t.is_published(proto, u16::from_be(port_be)) {
+        return None;
     }
     // Network policy must know that a container dialled a published port, so its packets are translated one by one.
     if e.flags & SOCKET_HOST == 0 && t.host().is_some_and(|host| host.flags & HOST_POLICY != 0) {
-        return To::Leave;
+        return None;
     }
     let is_loopback = u32::from_be(ip_be) >> 24 == 127;
-    let route = if is_loopback { None } else { Addresses::<V4>::route(t, e.vni, ip_be) };
+    let route = match () {
+        () if to.is_host6() => Some(to.route6),
+        () if is_loopback => None,
+        () => Addresses::<V4>::route(t, e.vni, ip_be),
+    };
     // 127.0.0.0/8 is a host address for the host's own processes.
     let is_host_address = if is_loopback { e.flags & SOCKET_HOST != 0 } else { lb::is_host_address(route) };
     if !is_host_address {
-        return To::Leave;
+        return None;
     }
     let key = lb::published_key(e.vni, proto, port_be, route);
-    match lb::at_address::<V4, T>(t, key, ip_be).filter(|f| guard::answers_at::<V4>(f, ip_be)) {
-        Some(f) if f.flags & remuda_abi::frontend::FRONTEND_NEW_TO_HOST != 0 => To::Leave,
-        Some(f) if is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)) => {
-            // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
-            let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;
-            if is_asleep && is_at_relay(&f) && e.flags & SOCKET_HOST != 0 && proto == remuda_abi::addr::PROTO_TCP {
-                return fixed(RELAY_IP_BE, port_be);
-            }
-            backend(t, e, &f, port_be, proto, choice)
-        }
-        _ => To::Leave,
-    }
+    let f = lb::at_address::<V4, T>(t, key, ip_be).filter(|f| guard::answers_at::<V4>(f, ip_be))?;
+    let is_served = f.flags & remuda_abi::frontend::FRONTEND_NEW_TO_HOST == 0
+        && (is_loopback || t.host().is_some_and(|host| lb::is_meant(host, &f, route)));
+    is_served.then_some(f)
 }
 
 /// How many members of a list [`member_at`] examines. It bounds the cost of a datagram and of verification.
@@ -187,7 +265,7 @@ fn fixed(ip_be: u32, port_be: u16) -> To {
 ///
 /// A connected socket keeps its peer for life, so it stays connected to the frontend and the `endpoint` program
 /// translates each datagram. It then follows when the backend is replaced. Returns `None` if that program would not
-/// carry the datagrams. `bound_ip_be` is the socket's local address, or 0.
+/// carry the datagrams. `bound_ip_be` has no effect, because netfilter gives a host's bound socket the overlay address.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn datagram_peer<T: Tables>(
     t: &T,
@@ -214,12 +292,12 @@ pub fn datagram_peer<T: Tables>(
 
 /// The address at which the `endpoint` program translates a socket's datagrams for the frontend at `ip_be`, if there is one.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, bound_ip_be: u32) -> Option<u32> {
+pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, _bound_ip_be: u32) -> Option<u32> {
     if e.flags & SOCKET_HOST == 0 {
         return Some(ip_be);
     }
-    // Of the host's packets, the program translates only those from its overlay address.
-    if bound_ip_be != 0 && bound_ip_be != t.host()?.endpoint_ip_be {
+    // The relay address exists only in IPv4.
+    if is_address_id(ip_be) {
         return None;
     }
     if ip_be & e.vip_mask_be == e.vip_net_be {
@@ -230,22 +308,9 @@ pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, bound_i
     if is_dedicated { None } else { Some(RELAY_IP_BE) }
 }
 
-/// [`dial`] for an address in the fleet's IPv6 prefix, by its last word: only VIPs are dialled there, and only endpoints
-/// have an address in the prefix, so a backend in a host's own namespace is none.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub fn dial6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, port_be: u16, proto: u8, choice: Choice) -> To {
-    if ip_be & e.vip_mask_be != e.vip_net_be {
-        return To::Leave;
-    }
-    let to = dial(t, e, ip_be, port_be, proto, choice);
-    let To::Backend { ip_be, .. } = to else { return to };
-    let is_endpoint =
-        Addresses::<V4>::route(t, e.vni, ip_be).is_some_and(|route| matches!(route.kind(), RouteKind::Block));
-    if is_endpoint { to } else { To::Refuse }
-}
-
-#[cfg_attr(target_arch = "bpf", inline(always))]
-fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, proto: u8, choice: Choice) -> To {
+fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, to: &Destination, proto: u8, choice: Choice) -> To {
+    let port_be = to.port_be;
     let (any, is_counted) = match choice {
         Choice::Free(random) => (random, true),
         Choice::Fixed(of_socket) => (of_socket, false),
@@ -254,7 +319,7 @@ fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, port_be: u16, pro
     let is_counted = is_counted && f.policy == Policy::Least as u8;
     match policy::inside(t, f, &dialler) {
         Ok(first) => {
-            let (id, b) = lb::eject::around(t, f, &dialler, first);
+            let (id, b) = lb::eject::around(t, f, &dialler, to.is_v6, first);
             at(f, &b, port_be, if is_counted { id } else { 0 })
         }
         // The `endpoint` program drops its packets.

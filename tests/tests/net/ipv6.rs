@@ -136,6 +136,29 @@ fn a_published_port_answers_an_ipv6_client_on_both_hosts_and_shows_its_own_addre
     for answer in both(&pair.container(1, 1), &format!("[{}]:8080", underlay6(2)))? {
         assert_eq!(answer.client.ip(), address6(1, 1));
     }
+    // With direct server return, no reply could reach a process of the backend's own host through another host.
+    for host in [1, 2] {
+        let mut ports = [frontend(PUBLISHED, 8, PORT, &backends), frontend(PUBLISHED_UDP, 9, PORT, &backends)];
+        for port in &mut ports {
+            let Action::PutFrontend(frontend) = port else { unreachable!() };
+            frontend.settings.dsr = true;
+        }
+        pair.apply(host, &ports)?;
+    }
+    for (host, ip) in
+        [1, 2].into_iter().flat_map(|host| ["::1".parse().unwrap(), underlay6(1), underlay6(2)].map(|ip| (host, ip)))
+    {
+        let to = SocketAddr::from((ip, 8080));
+        for answer in both(&pair.host(host), &to.to_string())? {
+            ensure!(answer.server.starts_with("h2") && answer.peer == to, "host {host} to {to}: {answer:?}");
+        }
+        let socket = netns::inside(&pair.host(host), || UdpSocket::bind("[::]:0"))??;
+        socket.set_read_timeout(Some(Duration::from_secs(20)))?;
+        socket.connect(to)?;
+        socket.send(b"?")?;
+        assert_eq!((socket.recv_from(&mut [0; 128])?.1, socket.peer_addr()?), (to, to));
+    }
+    ensure!(ask_tcp(&pair.container(1, 1), "[::1]:8080").is_err(), "a container's loopback is its own");
     Ok(())
 }
 

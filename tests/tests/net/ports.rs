@@ -48,7 +48,11 @@ fn run(namespace: &str, script: &str) -> Result<String> {
 }
 
 fn connect(namespace: &str, to: (&str, u16)) -> Result<UdpSocket> {
-    let socket = netns::inside(namespace, || UdpSocket::bind("0.0.0.0:0"))??;
+    connect_from(namespace, "0.0.0.0", to)
+}
+
+fn connect_from(namespace: &str, from: &str, to: (&str, u16)) -> Result<UdpSocket> {
+    let socket = netns::inside(namespace, || UdpSocket::bind((from, 0)))??;
     socket.set_read_timeout(Some(LIMIT))?;
     socket.connect(to)?;
     Ok(socket)
@@ -69,7 +73,12 @@ fn connected_udp_sockets_follow_when_their_backend_is_replaced() -> Result<()> {
     let vip = |n| anyhow::Ok(frontend(FrontendKey::Vip(VIP.parse()?), 7, 0, &[backend_id(2, n)]));
     publish(&pair, 8080, &FrontendSettings::default())?;
     pair.apply(1, &[vip(1)?])?;
-    let sockets = [connect(&pair.container(1, 1), (VIP, TARGET))?, connect(&pair.host(1), ("127.0.0.1", 8080))?];
+    let sockets = [
+        connect(&pair.container(1, 1), (VIP, TARGET))?,
+        connect(&pair.host(1), ("127.0.0.1", 8080))?,
+        connect_from(&pair.host(1), "192.0.2.1", ("192.0.2.1", 8080))?,
+        connect_from(&pair.host(1), "192.0.2.1", (VIP, TARGET))?,
+    ];
     for socket in &sockets {
         assert_eq!(server_of(socket)?, "h2c1");
     }

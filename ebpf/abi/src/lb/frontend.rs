@@ -15,6 +15,12 @@ pub const fn address_id_be(ip_be: Ip6) -> u32 {
     (0xf800_0000 | (hash >> 37) as u32).to_be()
 }
 
+/// Whether this is a result of [`address_id_be`].
+#[inline(always)]
+pub const fn is_address_id(ip_be: u32) -> bool {
+    u32::from_be(ip_be) >= 0xf800_0000
+}
+
 /// Key of map FRONTENDS4.
 ///
 /// A VIP answers on any port: `addr_be` = VIP, `port_be` and `proto` 0. A port of a VIP that leads elsewhere has all

@@ -33,7 +33,7 @@ const DOUBLINGS_MAX: u32 = 4;
 pub struct OutcomeKey {
     /// The backend's IPv4 address, which is also the last word of its IPv6 address.
     pub ip_be: u32,
-    /// The port in network order, widened so that the key has no padding.
+    /// The port in network order in the lower half. The upper half is 1 for connections over IPv6.
     pub port_be: u32,
 }
 plain!(OutcomeKey = 8 / 4);
@@ -42,6 +42,12 @@ impl OutcomeKey {
     #[inline(always)]
     pub const fn new(ip_be: u32, port_be: u16) -> OutcomeKey {
         OutcomeKey { ip_be, port_be: port_be as u32 }
+    }
+
+    /// The families are counted apart, because a program can listen in only one of them.
+    #[inline(always)]
+    pub const fn of_family(ip_be: u32, port_be: u16, is_v6: bool) -> OutcomeKey {
+        OutcomeKey { ip_be, port_be: port_be as u32 | (is_v6 as u32) << 16 }
     }
 
     pub const fn port(&self) -> u16 {
