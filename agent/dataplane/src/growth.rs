@@ -1,4 +1,4 @@
-//! Enlarges map RINGS while the agent runs, so that a host allocates only about the memory that its Maglev tables need.
+//! Enlarges the maps of published ports while the agent runs, so that a host allocates only about the memory that they need.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +26,13 @@ impl Kernel {
             };
             return Ok(frontends.iter().map(&mut put).collect());
         }
+        if let Err(error) = self.prepare_handovers(frontends) {
+            let mut put = |frontend: &&Frontend| match frontend.settings.port_handover {
+                None => self.put_frontends(&[frontend])?.into_iter().collect(),
+                Some(_) => Err(KernelError::Unusable(error.to_string())),
+            };
+            return Ok(frontends.iter().map(&mut put).collect());
+        }
         let results = balance::put_frontends(&mut self.lb(), frontends)?;
         balance::retry_without_room(frontends, results, |waiting| {
             let Some(slots) = self.wanted_ring_slots(waiting) else { return Ok(None) };
@@ -37,7 +44,18 @@ impl Kernel {
         })
     }
 
-    /// The next size of the map, if it must and may grow. With half of it free, all tables can change at once when a host dies.
+    fn prepare_handovers(&mut self, frontends: &[&Frontend]) -> Result<(), KernelError> {
+        if self.has_handover_maps || frontends.iter().all(|frontend| frontend.settings.port_handover.is_none()) {
+            return Ok(());
+        }
+        self.seen = None;
+        self.programs.serve_handovers(&self.maps)?;
+        self.renew_filters()?;
+        self.has_handover_maps = true;
+        Ok(())
+    }
+
+    /// The next size of map RINGS, if it must and may grow. With half of it free, all tables can change at once when a host dies.
     fn wanted_ring_slots(&self, waiting: &[&Frontend]) -> Option<u32> {
         let table = |frontend: &&Frontend| frontend.ring.as_ref().map_or(frontend.id, |ring| ring.0.frontend_id);
         let tables = waiting.iter().map(table).collect::<BTreeSet<u32>>().len() as u32;

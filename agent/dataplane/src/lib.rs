@@ -144,6 +144,8 @@ pub struct Kernel {
     reaper: Reaper,
     /// A larger map RINGS is pinned, and some programs still read the previous one.
     has_stale_rings: bool,
+    /// The programs are known to use the full-size maps of port handovers.
+    has_handover_maps: bool,
     /// Opened on first use.
     policy: Option<std::sync::Arc<PolicyMaps>>,
 }
@@ -190,6 +192,7 @@ impl Kernel {
             ways,
             reaper: Reaper::default(),
             has_stale_rings: false,
+            has_handover_maps: false,
             policy: None,
         };
         kernel.renew_filters()?;

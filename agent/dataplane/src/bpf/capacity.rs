@@ -3,8 +3,9 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
-use aya::maps::{IterableMap, MapData};
+use aya::maps::{IterableMap, MapData, MapInfo};
 use remuda_abi::flow_table::chunks;
+use remuda_abi::handover::{HANDOVER_MAX, HANDOVER_OPEN_MAX};
 use remuda_abi::names::map;
 
 use super::maps::Maps;
@@ -25,6 +26,16 @@ pub(crate) fn sizes(flows: u32, has_v6: bool) -> impl Iterator<Item = (&'static 
     tables.into_iter().flatten().chain([(map::FLOW_SLOTS4, chunks(flows)), (map::FLOW_SLOTS6, chunks6)])
 }
 
+/// The maps of port handovers, each with the size that it gets for the first one.
+pub(crate) const HANDOVER_MAPS: [(&str, u32); 2] =
+    [(map::HANDOVER_OPEN, HANDOVER_OPEN_MAX as u32), (map::HANDOVER, HANDOVER_MAX as u32)];
+
+/// Their sizes at a start. Once allocated, they stay.
+pub(crate) fn handover_sizes(pins: &Pins) -> [(&'static str, u32); 2] {
+    let is_allocated = MapInfo::from_pin(pins.map(map::HANDOVER)).is_ok_and(|info| info.max_entries() > IDLE);
+    HANDOVER_MAPS.map(|(name, entries)| (name, if is_allocated { entries } else { IDLE }))
+}
+
 /// Puts maps for so many flows in the place of the idle ones. To be called before programs that use them are loaded.
 pub(crate) fn make_room6(maps: &Maps, pins: &Pins, pinned: &mut Pinned, flows: u32) -> Result<(), KernelError> {
     let idle = [maps.conntrack6.map(), maps.originals6.map(), maps.vipflows6.map()];
@@ -39,7 +50,9 @@ pub(crate) fn replace_idle(
     pinned: &mut Pinned,
     entries: u32,
 ) -> Result<(), KernelError> {
-    let what = || format!("allocate map {name} with {entries} entries (set the size with `--conntrack-max`)");
+    let has_fixed_size = HANDOVER_MAPS.iter().any(|(fixed, _)| *fixed == name);
+    let hint = if has_fixed_size { "" } else { " (set the size with `--conntrack-max`)" };
+    let what = || format!("allocate map {name} with {entries} entries{hint}");
     let info = idle.info().attempt(what)?;
     if info.max_entries() != entries {
         let (kind, bytes) = (info.map_type().attempt(what)? as u32, (info.key_size(), info.value_size()));

@@ -123,7 +123,7 @@ impl Programs {
             resize(map::AYA_LOGS, decision_log::BUFFER_BYTES);
         }
         let has_v6 = has_pinned_ipv6(pins);
-        for (name, entries) in capacity::sizes(flows, has_v6) {
+        for (name, entries) in capacity::sizes(flows, has_v6).chain(capacity::handover_sizes(pins)) {
             resize(name, entries);
         }
         let has_policy = netpolicy::is_enforced(pins);
@@ -223,6 +223,14 @@ impl Programs {
         self.extend_native()?;
         give_back_memory();
         if self.has_policy { self.serve_policy() } else { Ok(()) }
+    }
+
+    /// To be called before a frontend starts a port handover. It can be repeated after an error.
+    pub(crate) fn serve_handovers(&mut self, maps: &Maps) -> Result<(), KernelError> {
+        for ((name, entries), idle) in capacity::HANDOVER_MAPS.into_iter().zip(&maps.handover) {
+            capacity::replace_idle(name, aya::maps::IterableMap::map(idle), &self.pins, &mut self.pinned, entries)?;
+        }
+        self.reload_stale()
     }
 
     /// Puts stages where the others find them. The programs of an agent before this one may find them there, too, so what
