@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ipnetwork::{IpNetwork, Ipv6Network};
 use remuda_api::assignment::{Assignment, Service as ServiceRecord};
+use remuda_api::tunnel::family::unreachable_nodes;
 
 mod askers;
 pub(crate) mod cluster;
@@ -43,6 +44,8 @@ pub(crate) use service::{Member, Port, Service, Speaks, Web};
 pub struct View {
     pub(crate) generation: u64,
     node_id: u32,
+    /// See [`unreachable_nodes`]. Their containers do not serve this host's clients.
+    unreachable_nodes: HashSet<u32>,
     pub(crate) host: String,
     pub(crate) environment: Label,
     pub(crate) dns_ip: Option<IpAddr>,
@@ -298,6 +301,7 @@ impl View {
 
     fn take_fleet(&mut self, assignment: &Assignment) {
         self.host = assignment.own_node().map(|node| node.name.clone()).unwrap_or_default();
+        self.unreachable_nodes = unreachable_nodes(assignment).collect();
         self.host_ip = assignment.own_node().and_then(askers::overlay_ip);
         let named = assignment.environment.as_ref().map(|environment| environment.name.as_str());
         self.environment = label(named.filter(|name| !name.is_empty()).unwrap_or("default"));

@@ -7,6 +7,7 @@ use remuda_api::assignment::{Endpoint, Service};
 use remuda_api::dns::{AddressOrder, DnsMember};
 use remuda_api::link::ContainerStatus;
 use remuda_api::resource::DnsAnswer;
+use remuda_api::tunnel::family::unreachable_nodes;
 use remuda_dns::Trace;
 
 use crate::told::Told;
@@ -85,6 +86,9 @@ fn why(
         }
         (false, true) => "no container is serving, so this one is a last resort".to_owned(),
         _ if is_seen_gone => seen(source.containers, local.map_or(&endpoint.name, |local| &local.name)),
+        _ if unreachable_nodes(source.told.rest()).any(|id| id == endpoint.node_id) => {
+            "its host shares no address family with this one".to_owned()
+        }
         _ if endpoint.silent => "its host is not responding".to_owned(),
         _ if endpoint.draining => "it is draining and gets no new connections".to_owned(),
         (false, _) => "it is not serving".to_owned(),

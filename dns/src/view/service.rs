@@ -232,7 +232,8 @@ impl View {
     /// `stack`: the one of its service; none if that is not known.
     pub(super) fn take_endpoint(&mut self, endpoint: &Endpoint, stack: Option<&str>, local: &Local) {
         let ip = self.read(format_args!("address of container {}", endpoint.name), &endpoint.ip);
-        let serves = endpoint.serving && !endpoint.draining && !local.gone.contains(&endpoint.id);
+        let is_reachable = !self.unreachable_nodes.contains(&endpoint.node_id);
+        let serves = endpoint.serving && !endpoint.draining && is_reachable && !local.gone.contains(&endpoint.id);
         self.containers.insert(label(&endpoint.name), (ip.filter(|_| serves), endpoint.service_id));
         let (Some(&at), Some(stack)) = (self.positions.get(&endpoint.service_id), stack) else {
             let (name, service) = (&endpoint.name, endpoint.service_id);
@@ -250,6 +251,7 @@ impl View {
         let service = &mut self.services[at];
         let list = match serves {
             true => &mut service.members,
+            false if !is_reachable => return,
             // One that runs and is unhealthy is told as draining, like one that is about to stop.
             false if service.has_last_resort && (endpoint.serving || endpoint.draining && !endpoint.silent) => {
                 &mut service.spare

@@ -1,5 +1,6 @@
 //! Fleets whose hosts reach each other over IPv6.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -185,11 +186,21 @@ fn hosts_with_only_ipv6_form_a_fleet_that_encrypts_and_survives_its_leader() {
 #[test]
 fn a_pair_without_a_common_family_is_reported_and_the_other_pairs_work() {
     let fleet = fleet("mixed", &[Dual, Ipv4, Ipv6], 1);
-    let webs = Web::deploy(&fleet, WEB);
+    let webs = Web::deploy(&fleet, &format!("{WEB}    ports: ['8080:80']\n"));
     webs.iter().for_each(|web| web.wait_mtu(1430));
     for other in &webs[1..] {
         webs[0].reaches(other);
         other.reaches(&webs[0]);
+    }
+    // h2 balances over the containers that it can reach, by name, VIP and published port.
+    let sorted = |values: Vec<String>| BTreeSet::from_iter(values);
+    assert_eq!(sorted(webs[1].resolve("A", "web")), sorted(vec![webs[0].ip.clone(), webs[1].ip.clone()]));
+    assert_eq!(webs[0].resolve("A", "web").len(), 3);
+    let (vip, h2) = (webs[1].resolve("A", "vip.web").remove(0), &fleet.lab.host("h2").unwrap().underlay_ip);
+    for (client, to) in [(&webs[1].netns, with_port(&vip, PORT)), (&fleet.lab.state.client.netns, with_port(h2, 8080))]
+    {
+        let servers = (0..40).map(|_| ask_tcp(client, &to).unwrap().server).collect();
+        assert_eq!(sorted(servers), sorted(vec![webs[0].name.clone(), webs[1].name.clone()]), "{to}");
     }
     let problems = wait_problems(&fleet, &["no-common-family", "ipv6-prefix-missing"]);
     let message = text(&problems[0], "message");

@@ -10,7 +10,7 @@ use super::check::{Checker, Name};
 use crate::action::Backend;
 use crate::attached_names;
 
-/// One backend for each endpoint that serves or drains.
+/// One backend for each endpoint that serves or drains, unless this host has no tunnel to it.
 pub(super) fn backends(
     assignment: &Assignment,
     nodes: &BTreeMap<u16, CheckedNode>,
@@ -32,7 +32,7 @@ pub(super) fn backends(
             continue;
         }
         let ip = at.ip("ip", &endpoint.ip);
-        if !in_service {
+        if !in_service || node.is_some_and(|host| host.node.family.is_none()) {
             continue;
         }
         at.range("id", id, 1..=remuda_abi::frontend::BACKEND_ID_MAX);

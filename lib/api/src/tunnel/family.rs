@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use crate::assignment::Node;
+use crate::assignment::{Assignment, Node};
 
 /// In [`crate::link::HostFacts::features`]: the agent accepts hosts with IPv6 addresses, and follows [`between`].
 pub const FEATURE: &str = "ipv6-underlay";
@@ -52,6 +52,13 @@ pub fn between(one: &Node, other: &Node) -> Option<Family> {
         (false, true) => Some(Family::Ipv6),
         (false, false) => None,
     }
+}
+
+/// The hosts to which the assignment's host has no tunnel, because they share no address family with it.
+pub fn unreachable_nodes(assignment: &Assignment) -> impl Iterator<Item = u32> {
+    let own = assignment.own_node();
+    let is_apart = move |node: &&Node| own.is_some_and(|own| between(own, node).is_none());
+    assignment.nodes.iter().filter(is_apart).map(|node| node.id)
 }
 
 #[cfg(test)]
