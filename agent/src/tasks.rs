@@ -96,7 +96,7 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     runner.task("ingress").run(ingress::run(assignments, runtimes.clone(), problems.clone(), unconfigured));
     runner.task("resource usage").run(usage);
     runner.task("heap trimming").repeat(heap::Trimmer::new(shown.clone()), Schedule::on(shown.clone()));
-    runner.task("health checks").run(checks::run(shown.clone(), checks));
+    runner.task("health checks").run(checks::run_with(shown.clone(), checks, tunnel::ping));
     let (commands, directory) =
         (commands::run(shown.clone(), runtimes.clone(), data_dir.clone(), verdicts), data_dir.clone());
     runner.task("health commands").cleans_up(move || kept::forget(&directory)).run(commands);

@@ -10,6 +10,7 @@ mod sockets;
 pub mod targets;
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use remuda_api::tunnel::PeerPath;
@@ -27,6 +28,31 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Paths that have no result by then are returned as pending.
 const MEASURE_MAX: Duration = Duration::from_secs(6);
+
+/// [`ping`] sends this many requests, and waits this long for each reply.
+const PINGS: usize = 3;
+const PING_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// Whether the host with this overlay address answers a small echo request through the tunnel.
+pub async fn ping(host_ip: Ipv4Addr) -> bool {
+    let Ok(socket) = sockets::overlay() else { return false };
+    let (token, mut head) = (rand::random(), [0; sockets::HEAD_BYTES]);
+    for _ in 0..PINGS {
+        let _ = socket.send_to(&sockets::request(token, Duration::ZERO, path::SMALL_BYTES), (host_ip, 0)).await;
+        let is_answered = async {
+            while let Ok(len) = socket.recv(&mut head).await {
+                if matches!(sockets::parse(token, &head[..len]), Some(sockets::Echo::Reply { .. })) {
+                    return true;
+                }
+            }
+            false
+        };
+        if tokio::time::timeout(PING_TIMEOUT, is_answered).await == Ok(true) {
+            return true;
+        }
+    }
+    false
+}
 
 /// Probes the current targets and stores the results in `peers`, until the sender of `targets` is dropped.
 pub async fn run(mut targets: watch::Receiver<Vec<Target>>, peers: Peers) {

@@ -20,6 +20,7 @@ pub mod streak;
 pub mod tally;
 mod target_port;
 pub mod trials;
+mod tunnel;
 
 pub use probe::probe;
 use remuda_agent_model::{desired, observed};

@@ -16,12 +16,20 @@ const STATUS_MAX_BYTES: usize = 4 << 10;
 /// Connects to the container from this host's own namespace, so over the overlay by `remuda0`. Errors with the reason
 /// in words; None if this host could not even ask, which says nothing about the container.
 pub async fn probe(check: &Check) -> Option<Result<(), String>> {
+    attempt(check).await.unwrap_or_else(|_| Some(timed_out(check)))
+}
+
+/// [`probe`], with a timeout as the error.
+pub(super) async fn attempt(check: &Check) -> Result<Option<Result<(), String>>, Late> {
     let limit = Duration::from_millis(check.timeout_ms);
-    let mut answer = within(limit, ask(check)).await;
-    if answer == Err(Late::WeSlept) {
-        answer = within(limit, ask(check)).await;
+    match within(limit, ask(check)).await {
+        Err(Late::WeSlept) => within(limit, ask(check)).await,
+        answer => answer,
     }
-    answer.unwrap_or_else(|_| Some(Err(format!("no response within {} ms", check.timeout_ms))))
+}
+
+pub(super) fn timed_out(check: &Check) -> Result<(), String> {
+    Err(format!("no response within {} ms", check.timeout_ms))
 }
 
 async fn ask(check: &Check) -> Option<Result<(), String>> {

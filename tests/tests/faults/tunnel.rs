@@ -45,16 +45,24 @@ fn of_two_hosts_with_a_blocked_tunnel_one_keeps_a_checked_service_healthy() {
         wait_for(kind, LIMIT, || Ok(crowd.fleet.list(&["events"])?.into_iter().find(|event| event["kind"] == kind)))
             .unwrap()
     };
-    let fault = crowd.fleet.lab.block_udp_port("h2", TUNNEL_PORT).unwrap();
-    // By then, the checks from h2 have failed several times.
-    wait_event("host-tunnel-failed");
     let pid = wait_for("a replica is healthy on h1", LIMIT, || Ok(healthy_on_h1().pop())).unwrap();
+    let unhealthy_on_h1 = || {
+        let names: Vec<String> = crowd.members_on("h1").unwrap().into_iter().map(|member| member.name).collect();
+        let is_meant = |event: &Value| names.iter().any(|name| event["object"] == **name);
+        let events = crowd.fleet.list(&["events"]).unwrap();
+        events.iter().filter(|event| event["kind"] == "container-unhealthy" && is_meant(event)).count()
+    };
+    let before = unhealthy_on_h1();
+    let fault = crowd.fleet.lab.block_udp_port("h2", TUNNEL_PORT).unwrap();
+    // By then, the checks from h2 have timed out several times.
+    wait_event("host-tunnel-failed");
 
     fault.heal().unwrap();
     wait_event("host-tunnel-cleared");
     // h2 checks it again, and may have its old failures on record.
     super::pass(std::time::Duration::from_secs(3));
     assert!(healthy_on_h1().contains(&pid));
+    assert_eq!(unhealthy_on_h1(), before, "the replica was out of service for a while");
     super::end(crowd);
 }
 
