@@ -33,7 +33,7 @@ use crate::report::{self, FactGatherer, Seen};
 use crate::runner::{NetlinkEvents, Next, PinEvents, Runner, Schedule};
 use crate::runtime::{self, Engine};
 use crate::source::{Assignments, stored};
-use crate::upkeep::{dns, floating, heap, kernel, native, network, private_network};
+use crate::upkeep::{dns, floating, heap, kernel, native, network, path_mtu, private_network};
 use crate::{admin, cni, images, ingress, peers, see, telemetry};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -119,7 +119,7 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     let schedule = Schedule::on(shown.clone()).retry(floating::RETRY);
     runner.task("floating addresses").repeat_if(is_in_fleet.then_some(elector), schedule);
     if identity.is_some() || cluster.as_ref().is_some_and(|cluster| cluster.has_pool) {
-        start_gossip(runner, agent);
+        start_gossip(runner, agent, network.subscribe());
     }
     if let Some(cluster) = cluster {
         start_cluster(runner, agent, cluster, network.subscribe(), reports);
@@ -204,10 +204,13 @@ fn start_cni(runner: &mut Runner, agent: &Agent, plugin: Option<cni::Cni>) {
     runner.task("CNI repair").repeat_if(repair, Schedule::every(2 * SECOND));
 }
 
-fn start_gossip(runner: &mut Runner, agent: &Agent) {
+fn start_gossip(runner: &mut Runner, agent: &Agent, network: watch::Receiver<Network>) {
     let (others, problems) = (&agent.peers, &agent.parts.problems);
     let ((roster, rosters), (target, targets)) = (watch::channel(None), watch::channel(Vec::new()));
     runner.task("peer list").run(peers::follow(agent.shown.clone(), others.clone(), roster, target));
+    let meter =
+        path_mtu::Meter { shown: agent.shown.clone(), network, targets: targets.clone(), peers: others.clone() };
+    runner.task("path MTU").repeat(meter, Schedule::every(path_mtu::INTERVAL));
     runner.task("tunnel probes").run(tunnel::run(targets, others.clone()));
     runner.task("gossip").run(gossip::run(rosters.clone(), others.clone(), problems.clone()));
     runner.task("peer probes").run(probe::run(rosters, others.clone(), problems.clone()));

@@ -1,6 +1,6 @@
 //! Sealed pings between agents over UDP 8445: the doing part, one task, one socket for each address family.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -66,6 +66,8 @@ struct Gossip<'a> {
     talks: Talks,
     swim: Swim,
     peer_count: usize,
+    /// Only these get replies to MTU probes, which are not authenticated.
+    peer_ips: BTreeSet<IpAddr>,
     /// Talks and swim count time from here.
     begin: Instant,
     /// Silence counts from here, because an agent that does not run cannot hear its peers.
@@ -89,6 +91,7 @@ impl<'a> Gossip<'a> {
             talks,
             swim,
             peer_count: 0,
+            peer_ips: BTreeSet::new(),
             begin,
             listening_since,
             silence_checked,
@@ -163,6 +166,8 @@ impl<'a> Gossip<'a> {
         self.swim.set_peers(&roster.peers.keys().copied().collect(), self.begin.elapsed());
         self.talks.set_peers(&roster.peers.iter().map(|(id, peer)| (*id, peer.underlay)).collect::<BTreeMap<_, _>>());
         self.peer_count = roster.peers.len();
+        let addresses = roster.peers.values().map(|peer| peer.underlay);
+        self.peer_ips = addresses.flat_map(|ips| std::iter::once(ips.first).chain(ips.second)).collect();
         // Whose silence was a problem may be gone, and with few left nobody expects a word.
         if self.peer_count < PEERS_EXPECTED {
             self.problems.clear(ABOUT);
@@ -173,6 +178,12 @@ impl<'a> Gossip<'a> {
         if crate::private::is_challenge(datagram) {
             if let Some(answer) = crate::private::answer(&self.own, from, datagram) {
                 let _ = self.socket.try_send_to(&answer, from);
+            }
+            return;
+        }
+        if let Some(reply) = crate::tunnel::underlay::reply(datagram) {
+            if self.peer_ips.contains(&from.ip()) {
+                self.send_to(from, &reply);
             }
             return;
         }
@@ -231,9 +242,13 @@ impl<'a> Gossip<'a> {
     /// A datagram that cannot be sent is a lost one: pings are repeated.
     fn send(&self, to: u16, datagram: &[u8]) {
         let Some(ip) = self.talks.address(to) else { return };
-        let is_first = ip.is_ipv6() == self.own.underlay.first.is_ipv6();
+        self.send_to(SocketAddr::new(ip, GOSSIP_PORT), datagram);
+    }
+
+    fn send_to(&self, to: SocketAddr, datagram: &[u8]) {
+        let is_first = to.is_ipv6() == self.own.underlay.first.is_ipv6();
         let socket = if is_first { Some(&self.socket) } else { self.second.as_ref() };
-        if socket.is_some_and(|socket| socket.try_send_to(datagram, SocketAddr::new(ip, GOSSIP_PORT)).is_ok()) {
+        if socket.is_some_and(|socket| socket.try_send_to(datagram, to).is_ok()) {
             Counts::add(&self.peers.counts().sent);
         }
     }

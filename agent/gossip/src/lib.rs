@@ -60,6 +60,8 @@ struct Seen {
     last_word: Option<Instant>,
     native: Option<Arc<tunnel::native::status::Statuses>>,
     paths: Vec<PeerPath>,
+    /// See [`PeerPath::underlay_mtu`]. By node id.
+    underlay_mtus: BTreeMap<u16, u16>,
     /// The outer source and time of the last rejected tunnel packet, by its inner source.
     strangers: BTreeMap<Ipv4Addr, (Ipv4Addr, Instant)>,
 }
@@ -144,6 +146,15 @@ impl Peers {
 
     fn set_paths(&self, paths: Vec<PeerPath>) {
         self.seen().paths = paths;
+    }
+
+    /// Replaces the results of [`tunnel::underlay::measure`], by node id.
+    pub fn set_underlay_mtus(&self, mtus: BTreeMap<u16, u16>) {
+        self.seen().underlay_mtus = mtus;
+    }
+
+    fn underlay_mtu(&self, node_id: u16) -> u16 {
+        self.seen().underlay_mtus.get(&node_id).copied().unwrap_or(0)
     }
 
     /// Records a tunnel packet that was dropped because `outer_source` is not a host of the fleet. If `inner_source`

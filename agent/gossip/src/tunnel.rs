@@ -8,6 +8,7 @@ mod path;
 mod prober;
 mod sockets;
 pub mod targets;
+pub mod underlay;
 
 use std::io;
 use std::net::Ipv4Addr;

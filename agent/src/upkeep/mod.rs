@@ -6,4 +6,5 @@ pub mod heap;
 pub mod kernel;
 pub mod native;
 pub mod network;
+pub(crate) mod path_mtu;
 pub mod private_network;

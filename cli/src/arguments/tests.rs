@@ -26,7 +26,9 @@ fn spellings(command: &Command, path: &str, lines: &mut BTreeSet<String>) {
         }
     }
     for child in command.get_subcommands() {
-        spellings(child, &format!("{path} {}", child.get_name()), lines);
+        for name in child.get_name_and_visible_aliases().into_iter().chain(child.get_aliases()) {
+            spellings(child, &format!("{path} {name}"), lines);
+        }
     }
 }
 

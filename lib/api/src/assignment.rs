@@ -136,6 +136,10 @@ pub struct Fleet {
     #[prost(string, tag = "119")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub cluster_domain: String,
+    /// The path MTU that has lowered `endpoint_mtu`, or 0. While it is set, hosts measure whether it can rise again.
+    #[prost(uint32, tag = "120")]
+    #[serde(skip)]
+    pub path_mtu: u32,
 }
 
 /// The isolation unit this host belongs to.

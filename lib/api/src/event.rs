@@ -45,7 +45,7 @@ kinds! {
         HostTunnelFailed = "host-tunnel-failed";
         /// A host no longer has a tunnel fault.
         HostTunnelCleared = "host-tunnel-cleared";
-        /// The fleet's MTU was lowered to the path MTU between two hosts, or was reset.
+        /// The fleet's MTU was lowered to the path MTU between two hosts, or was raised again.
         PathMtuChanged = "path-mtu-changed";
         /// The tunnel between dual-stack hosts changed from IPv4 to IPv6, or back.
         TunnelFamilyChanged = "tunnel-family-changed";

@@ -31,6 +31,10 @@ pub struct PeerPath {
     /// The address from which the peer's tunnel packets arrive, if it is not the peer's own.
     #[prost(string, tag = "7")]
     pub translated_source: String,
+    /// The largest packet that reaches the peer on the underlay, with the real headers. It is measured only while the
+    /// fleet's MTU is lowered. 0 if unknown.
+    #[prost(uint32, tag = "8")]
+    pub underlay_mtu: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]

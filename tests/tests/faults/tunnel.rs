@@ -132,7 +132,6 @@ impl Scene {
         })
         .unwrap();
         fault.heal().unwrap();
-        self.crowd.fleet.remuda(&["host", "reset-mtu"]).unwrap();
         self.everything_works(1500);
         let blamed: Vec<Value> =
             self.events("host-tunnel-failed").iter().map(|event| event["object"].clone()).collect();

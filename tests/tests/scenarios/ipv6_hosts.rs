@@ -234,7 +234,7 @@ fn a_dual_stack_pair_whose_ipv4_is_blocked_changes_to_ipv6() {
     assert_eq!(events(&fleet, "tunnel-family-changed").len(), 1);
 
     fault.heal().unwrap();
-    fleet.remuda(&["host", "reset-mtu"]).unwrap();
+    fleet.remuda(&["host", "reset-tunnels"]).unwrap();
     webs.iter().for_each(|web| web.wait_mtu(1450));
     webs[1].reaches(&webs[2]);
     assert_eq!(events(&fleet, "host-tunnel-failed"), [Value::Null; 0]);

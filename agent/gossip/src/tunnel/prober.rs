@@ -193,6 +193,7 @@ impl Entry {
             rtt_us: mtu_bytes.and(self.rtt).map_or(0, |rtt| u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX)),
             is_reachable: self.reached.max(peers.last_gossip(node_id)).is_some_and(explains),
             translated_source: translated.map(|(source, _)| source.to_string()).unwrap_or_default(),
+            underlay_mtu: peers.underlay_mtu(node_id).into(),
         }
     }
 }

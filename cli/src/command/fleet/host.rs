@@ -111,16 +111,17 @@ To restrict a service to hosts with a label, add a constraint to its Compose fil
         #[arg(required = true, value_name = "KEY=VALUE|KEY-")]
         labels: Vec<String>,
     },
-    /// Discard the discovered path MTU, after the network between the hosts has been repaired
+    /// Return the tunnels to IPv4 and the full MTU, after the network between the hosts has been repaired
+    #[command(name = "reset-tunnels", alias = "reset-mtu")]
     #[command(after_help = "Examples:
-  remuda host reset-mtu
-  remuda doctor --fleet        shows the MTU of each path
+  remuda host reset-tunnels
+  remuda doctor --fleet        shows the address and MTU of each path
 
-If a path between hosts has a smaller MTU than their interfaces, Remuda lowers the MTU of all containers and keeps it
-there. If the path is still narrow after a reset, large packets are lost for a few seconds until it is lowered again.
+Dual-stack hosts that changed to IPv6, because the tunnel failed over IPv4, return to IPv4. If it still fails, their
+traffic is lost for several seconds until they change again.
 
-Dual-stack hosts that changed to IPv6, because the tunnel failed over IPv4, also return to IPv4. If it still fails,
-their traffic is lost for several seconds until they change again.")]
+An MTU that was lowered for a narrow path is raised at once, without waiting for the hosts to measure the path. If it is
+still narrow, large packets are lost for a few seconds until the MTU is lowered again.")]
     ResetMtu,
 }
 
@@ -199,7 +200,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         }
         Command::ResetMtu => {
             client()?.delete(&["path-mtu"]).await.map_err(Refusal::into_failure)?;
-            outln!("the path MTU will be measured again")?;
+            outln!("the tunnels try IPv4 and the full MTU again")?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Label { name, labels } => {

@@ -25,6 +25,7 @@ pub(super) fn fleet(state: &State) -> Fleet {
         overlay_prefix6: state.fleet.prefix6.map_or_else(String::new, |prefix| prefix.to_string()),
         lists_images: false,
         encryption: state.fleet.encryption.active().cloned(),
+        path_mtu: state.fleet.path_mtu.unwrap_or(0),
         ..Fleet::default()
     }
 }

@@ -43,6 +43,9 @@ pub struct FleetRecord {
     /// The smallest path MTU between hosts, in bytes, if probes found one below the hosts' own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_mtu: Option<u32>,
+    /// The node ids of the hosts between which `path_mtu` was found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub narrow_path: Option<[u32; 2]>,
     /// The fingerprint of the secrets key that the server last started with, or that the operator accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_secrets_key: Option<String>,
@@ -106,6 +109,7 @@ impl Default for FleetRecord {
             prefix6: None,
             tunnel_port: None,
             path_mtu: None,
+            narrow_path: None,
             accepted_secrets_key: None,
             abandoned_volumes: Vec::new(),
             encryption: EncryptionRecord::default(),

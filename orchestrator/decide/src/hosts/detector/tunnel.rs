@@ -3,13 +3,14 @@
 //! A path fails only if both of its ends report so while they are ready ([`pair`]). A host that is starting, stopped,
 //! overloaded, dead or too old to probe sends no such report, so its paths are unknown. [`blame`] turns failed paths
 //! into verdicts on hosts, which take effect once they are stable, and [`record`] writes them into the state.
-//! A path that only has a small MTU is no fault: the MTU of the fleet is lowered instead.
+//! A path that only has a small MTU is no fault: the MTU of the fleet is lowered instead, until its [`recovery`].
 //! Dual-stack hosts try the other address family before one of them is blamed ([`fallback`]).
 
 mod blame;
 mod fallback;
 mod pair;
 mod record;
+mod recovery;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +26,7 @@ use fallback::Fallback;
 pub use fallback::reset_families;
 pub use pair::{Failure, Pair};
 pub use record::reset_path_mtu;
+use recovery::Recovery;
 
 /// Time between evaluations: one report interval.
 const INTERVAL_MS: u64 = 500;
@@ -38,10 +40,12 @@ const PATHS_MAX: usize = 16;
 /// One path does not lower the MTU of the whole fleet below this. It is less than any common VPN has.
 const MTU_MIN_BYTES: u32 = 1_200;
 
+/// The latest results of each host, and when they arrived.
+type Reports = BTreeMap<u32, (u64, Vec<PeerPath>)>;
+
 #[derive(Default)]
 pub struct TunnelJudge {
-    /// The latest results of each host, and when they arrived.
-    reports: BTreeMap<u32, (u64, Vec<PeerPath>)>,
+    reports: Reports,
     /// Each host with the peers that sent probes but did not answer its own, and have not answered since.
     unanswered: BTreeSet<(u32, u32)>,
     verdicts: BTreeMap<u32, Verdict>,
@@ -50,6 +54,7 @@ pub struct TunnelJudge {
     /// The narrowest path to which the fleet's MTU can be lowered, and the MTU at which it was found.
     narrowest: Option<(Failure, u32)>,
     fallback: Fallback,
+    recovery: Recovery,
     evaluated_ms: u64,
 }
 
@@ -89,6 +94,8 @@ impl TunnelJudge {
         self.reports.retain(|node_id, _| state.nodes.contains_key(node_id));
         self.unanswered.retain(|(from, to)| state.nodes.contains_key(from) && state.nodes.contains_key(to));
         self.verdicts.retain(|node_id, _| state.nodes.contains_key(node_id));
+        let reports = &self.reports;
+        self.recovery.evaluate(state, |node_id| current_paths(reports, state, node_id, now_ms), now_ms);
         let mut paths = self.paths(state, now_ms);
         self.narrowest = take_narrow_paths(state, &mut paths).map(|failure| (failure, state.tunnel_mtu()));
         self.fallback.evaluate(state, &mut paths, now_ms);
@@ -104,7 +111,8 @@ impl TunnelJudge {
 
     /// Whether [`TunnelJudge::apply`] would change the state.
     pub fn has_news(&self, state: &State) -> bool {
-        self.lower_mtu(state).is_some() || self.fallback.has_news(state) || self.outdated(state).next().is_some()
+        let has_other_mtu = self.lower_mtu(state).is_some() || self.recovery.has_news(state);
+        has_other_mtu || self.fallback.has_news(state) || self.outdated(state).next().is_some()
     }
 
     /// Writes the verdicts, the path MTU and the address families into the state. `now_ms` is Unix time.
@@ -121,6 +129,7 @@ impl TunnelJudge {
         if let Some(narrowest) = self.lower_mtu(state) {
             record::path_mtu(state, narrowest, now_ms);
         }
+        self.recovery.apply(state, now_ms);
         self.fallback.apply(state, now_ms);
     }
 
@@ -139,9 +148,7 @@ impl TunnelJudge {
     }
 
     fn current_report(&self, state: &State, from: u32, to: u32, now_ms: u64) -> Option<&PeerPath> {
-        let (at_ms, paths) = self.reports.get(&from)?;
-        let is_current = now_ms <= at_ms + REPORT_MAX_AGE_MS && state.host_state(from) == HostState::Ready;
-        paths.iter().find(|path| is_current && path.node_id == to)
+        current_paths(&self.reports, state, from, now_ms)?.iter().find(|path| path.node_id == to)
     }
 
     /// While both ends wait for their first result over IPv6, the tunnel is still down, so the failure of IPv4 counts.
@@ -193,6 +200,11 @@ impl TunnelJudge {
             }
         }
     }
+}
+
+fn current_paths<'a>(reports: &'a Reports, state: &State, node_id: u32, now_ms: u64) -> Option<&'a [PeerPath]> {
+    let (at_ms, paths) = reports.get(&node_id)?;
+    (now_ms <= at_ms + REPORT_MAX_AGE_MS && state.host_state(node_id) == HostState::Ready).then_some(paths)
 }
 
 fn is_alive(state: &State, node_id: u32) -> bool {

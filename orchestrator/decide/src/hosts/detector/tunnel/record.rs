@@ -95,7 +95,8 @@ pub(super) fn brake(state: &mut State, now_ms: u64) {
 pub(super) fn path_mtu(state: &mut State, narrowest: &Failure, now_ms: u64) {
     let before = state.tunnel_mtu() + state.underlay_extra_bytes();
     let mtu = narrowest.path_mtu + narrowest.family(state).extra_bytes();
-    Arc::make_mut(&mut state.fleet).path_mtu = Some(mtu);
+    let fleet = Arc::make_mut(&mut state.fleet);
+    (fleet.path_mtu, fleet.narrow_path) = (Some(mtu), Some([narrowest.observer, narrowest.peer]));
     let (host, peer) = (name(state, narrowest.observer), name(state, narrowest.peer));
     let message = format!(
         "the path MTU between {host} and {peer} is {mtu} bytes, so the tunnel lost larger packets; lowered the fleet's \

@@ -215,6 +215,45 @@ fn a_narrow_path_lowers_the_mtu_and_blames_nobody() {
     assert_eq!(fleet.state.tunnel_mtu(), 1500);
 }
 
+fn underlay(underlay_mtu: u32) -> Option<PeerPath> {
+    Some(PeerPath { underlay_mtu, ..path(Works)? })
+}
+
+#[test]
+fn the_mtu_rises_to_what_all_paths_carry() {
+    let mut fleet = Fleet::new(3);
+    fleet.run(2, |_, _| narrow(1400));
+    let mut after = |probe: &dyn Fn(u32) -> Option<PeerPath>| {
+        fleet.run(30, |from, _| if from == 2 { probe(from) } else { underlay(1500) });
+        fleet.state.fleet.path_mtu
+    };
+    // The path is still narrow, the agent does not measure, and the host is gone.
+    assert_eq!([after(&|_| underlay(1400)), after(&|_| underlay(0)), after(&|_| None)], [Some(1400); 3]);
+    assert_eq!([after(&|_| underlay(1450)), after(&|_| underlay(1500))], [Some(1450), None]);
+    assert_eq!(fleet.events(), ["path-mtu-changed"; 3]);
+}
+
+#[test]
+fn the_mtu_stays_low_while_the_narrow_path_is_not_probed() {
+    let mut fleet = Fleet::new(10);
+    fleet.run(2, |from, to| if from.min(to) == 1 && from.max(to) == 4 { narrow(1400) } else { path(Works) });
+    fleet.run(60, |from, to| underlay(1500).filter(|_| from.min(to) != 1 || from.max(to) != 4));
+    assert_eq!(fleet.state.tunnel_mtu(), 1400);
+    fleet.run(2, |_, _| underlay(1500));
+    assert_eq!(fleet.state.tunnel_mtu(), 1500);
+}
+
+#[test]
+fn a_rise_that_does_not_hold_is_repeated_ever_more_rarely() {
+    let mut fleet = Fleet::new(3);
+    // Only the tunnel's port has the limit.
+    for _ in 0..3_000 {
+        let is_narrow = fleet.state.tunnel_mtu() > 1400;
+        fleet.run(1, |_, _| if is_narrow { narrow(1400) } else { underlay(1500) });
+    }
+    assert_eq!((fleet.state.tunnel_mtu(), fleet.events().len()), (1400, 5));
+}
+
 #[test]
 fn a_path_that_is_too_narrow_for_the_fleet_is_a_fault() {
     let mut fleet = Fleet::new(3);
