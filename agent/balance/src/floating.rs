@@ -274,6 +274,11 @@ impl Election {
         }
     }
 
+    /// Whether no heartbeat has arrived for so long that this host begins to probe.
+    pub fn is_alone(&self, now: Duration) -> bool {
+        self.heard.values().chain(self.isolated.values()).all(|heard| now.saturating_sub(*heard) >= PROBE_AFTER)
+    }
+
     fn is_isolated(&self) -> bool {
         self.heard.is_empty() && self.isolated.is_empty()
     }

@@ -23,6 +23,7 @@ use remuda_sys::descriptor::{receive, send};
 
 use super::PORT;
 use super::snapshot::{self, Snapshot, Source, Writer};
+use crate::upkeep::floating::abandoned;
 
 /// In the agent's data directory.
 pub(crate) const SOCKET: &str = "names.sock";
@@ -156,16 +157,18 @@ fn keep_sockets() -> io::Result<()> {
     let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     let path = std::path::absolute(listener.local_addr()?.as_pathname().ok_or(io::ErrorKind::NotFound)?)?;
     std::env::set_current_dir("/")?;
-    serve(&listener, path.parent().ok_or(io::ErrorKind::NotFound)?, PATIENCE_MS)
+    serve(&listener, path.parent().ok_or(io::ErrorKind::NotFound)?, PATIENCE_MS, abandoned::release)
 }
 
-fn serve(listener: &UnixListener, dir: &Path, patience_ms: u16) -> io::Result<()> {
+/// `clean_up` runs beside it once the agent has exited, and the keeper stays for as long as that takes.
+fn serve(listener: &UnixListener, dir: &Path, patience_ms: u16, clean_up: fn() -> io::Result<()>) -> io::Result<()> {
     let is_called = || poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], PollTimeout::from(patience_ms));
     let mut kept: Vec<OwnedFd> = Vec::new();
     if is_called()? > 0 {
         let (own_agent, _) = listener.accept()?;
         while respond(&own_agent, &mut kept).is_some() {}
     }
+    let cleanup = std::thread::spawn(clean_up);
     // During a restart, queries wait for the next agent if it has to see their responses.
     let is_needed = |snapshot: &Snapshot| !snapshot.has_name_rules || is_called().is_ok_and(|count| count == 0);
     let snapshot = Snapshot::read(dir).filter(|snapshot| !kept.is_empty() && is_needed(snapshot));
@@ -178,7 +181,7 @@ fn serve(listener: &UnixListener, dir: &Path, patience_ms: u16) -> io::Result<()
                 std::mem::forget((standby, next_agent));
                 break;
             }
-        } else if standby.is_none() || !dir.join(snapshot::FILE).exists() {
+        } else if (standby.is_none() && cleanup.is_finished()) || !dir.join(snapshot::FILE).exists() {
             break;
         }
     }
@@ -237,7 +240,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let listener = UnixListener::bind(dir.path().join(SOCKET)).expect("free");
         let path = dir.path().to_owned();
-        let keeper = thread::spawn(move || serve(&listener, &path, SHORT_MS));
+        let keeper = thread::spawn(move || serve(&listener, &path, SHORT_MS, || Ok(())));
         let first = agent(dir.path());
         let sockets = on_loopback(&first);
         let count = sockets.descriptors().len();
@@ -268,7 +271,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let listener = UnixListener::bind(dir.path().join(SOCKET)).expect("free");
         let path = dir.path().to_owned();
-        let keeper = thread::spawn(move || serve(&listener, &path, SHORT_MS));
+        let keeper = thread::spawn(move || serve(&listener, &path, SHORT_MS, || Ok(())));
         let last = agent(dir.path());
         let sockets = on_loopback(&last);
         drop((last, sockets));

@@ -1,5 +1,8 @@
 //! Runs the election of floating addresses, and applies its decisions to the host's interfaces.
 
+pub(crate) mod abandoned;
+mod reception;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
@@ -14,6 +17,7 @@ use remuda_api::assignment::floating::Announcement;
 use remuda_throttle::Backoff;
 use tokio::sync::watch;
 
+use self::reception::Reception;
 use crate::dataplane::{Dataplane, with_blocking};
 use crate::facts::Network;
 use crate::kernel::floating::{Link, NeighbourSocket, links};
@@ -133,13 +137,15 @@ struct Candidate {
     owners: BTreeMap<IpAddr, [u8; 6]>,
     /// Why an address could not be taken. It is not tried again before the given time, so another host gets its turn.
     failures: BTreeMap<IpAddr, (String, Duration)>,
+    /// By interface, and whether the family is IPv6.
+    reception: BTreeMap<(u32, bool), Reception>,
 }
 
 impl Candidate {
     fn new(node_id: u16, peers: Peers) -> Candidate {
-        let (links, links_due, sockets, owners, failures) = Default::default();
+        let (links, links_due, sockets, owners, failures, reception) = Default::default();
         let (election, began) = (Election::new(node_id), Instant::now());
-        Candidate { node_id, election, peers, began, links, links_due, sockets, owners, failures }
+        Candidate { node_id, election, peers, began, links, links_due, sockets, owners, failures, reception }
     }
 
     fn round(&mut self, wanted: &Wanted, network: &Network, is_ready: bool) -> io::Result<()> {
@@ -165,10 +171,12 @@ impl Candidate {
         self.listen(wanted, now);
         // The device is missing before the dataplane is set up, and while the host leaves the fleet.
         let is_ready = is_ready && nix::net::if_::if_nametoindex(HOST_DEVICE).is_ok();
+        let deaf = self.without_reception(&mut netlink, wanted, &chosen, &present, now);
         let is_usable = |ip| {
             let has_carrier = chosen.get(&ip).is_some_and(|link| link.has_carrier);
             let is_given_up = *is_yielding && wanted.get(&ip).is_some_and(|candidates| candidates.len() > 1);
-            has_carrier && !is_given_up && (present.contains(&ip) || (is_ready && !self.failures.contains_key(&ip)))
+            let may_take = is_ready && !self.failures.contains_key(&ip) && !deaf.contains(&ip);
+            has_carrier && !is_given_up && (present.contains(&ip) || may_take)
         };
         let is_reachable = |id| self.peers.last_probe(id).is_some_and(|time| time.elapsed() < TUNNEL_TIMEOUT);
         let mut announced = Vec::new();
@@ -191,6 +199,27 @@ impl Candidate {
         let view: Vec<_> = wanted.keys().map(|ip| self.describe(*ip, chosen.get(ip), now)).collect();
         floating.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != view);
         Ok(())
+    }
+
+    /// The addresses for which this host is a standby, and on whose link it receives nothing.
+    fn without_reception(
+        &mut self,
+        netlink: &mut Netlink,
+        wanted: &BTreeMap<IpAddr, Vec<u16>>,
+        chosen: &BTreeMap<IpAddr, Link>,
+        present: &BTreeSet<IpAddr>,
+        now: Duration,
+    ) -> BTreeSet<IpAddr> {
+        let (mut results, is_alone) = (BTreeMap::new(), self.election.is_alone(now));
+        let mut deaf = BTreeSet::new();
+        let is_standby = |ip| !present.contains(ip) && wanted.get(ip).is_some_and(|candidates| candidates.len() > 1);
+        for (ip, link) in chosen.iter().filter(|(ip, _)| is_standby(*ip)) {
+            let key = (link.index, ip.is_ipv6());
+            let test = || self.reception.entry(key).or_default().test(netlink, link, *ip, is_alone, now);
+            deaf.extend((!*results.entry(key).or_insert_with(test)).then_some(*ip));
+        }
+        self.reception.retain(|key, _| results.contains_key(key));
+        deaf
     }
 
     /// The interface in whose subnet the address is, or the first uplink for an address outside all subnets.

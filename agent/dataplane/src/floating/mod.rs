@@ -11,7 +11,7 @@ use ipnetwork::IpNetwork;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 
-pub use neighbour::NeighbourSocket;
+pub use neighbour::{NeighbourSocket, Received};
 
 /// An Ethernet interface that uses ARP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

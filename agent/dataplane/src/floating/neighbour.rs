@@ -33,6 +33,18 @@ pub struct NeighbourSocket {
     mac: [u8; 6],
 }
 
+/// The packets that a [`NeighbourSocket`] has read.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Received {
+    /// There was at least one from another machine, about whatever address.
+    pub has_any: bool,
+    /// The MAC address of another machine that has claimed the address.
+    pub owner: Option<[u8; 6]>,
+    /// The sender of each probe for the address. In IPv6, the solicitations of clients look the same.
+    pub probers: Vec<[u8; 6]>,
+}
+
 impl NeighbourSocket {
     pub fn open(link: &Link, ip: IpAddr) -> io::Result<NeighbourSocket> {
         let (family, kind, protocol) = match ip {
@@ -73,12 +85,21 @@ impl NeighbourSocket {
 
     /// The MAC address of another machine that has claimed the address since the last call.
     pub fn owner(&self) -> Option<[u8; 6]> {
-        let (mut buffer, mut owner) = ([0; 64], None);
+        self.receive().owner
+    }
+
+    /// What has arrived since the last call.
+    pub fn receive(&self) -> Received {
+        let (mut buffer, mut received) = ([0; 64], Received::default());
         for _ in 0..READS_MAX {
             let Ok(len) = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty()) else { break };
-            owner = claimant(&buffer[..len], self.ip).filter(|mac| *mac != self.mac).or(owner);
+            // An ICMPv6 socket also gets the host's own errors and advertisements.
+            let is_discovery = buffer[0] == SOLICITATION || buffer[0] == ADVERTISEMENT;
+            received.has_any |= self.ip.is_ipv4() || (is_discovery && !buffer[..len].ends_with(&self.mac));
+            received.owner = claimant(&buffer[..len], self.ip).filter(|mac| *mac != self.mac).or(received.owner);
+            received.probers.extend(prober(&buffer[..len], self.ip).filter(|mac| *mac != self.mac));
         }
-        owner
+        received
     }
 
     fn send_arp(&self, sender: Ipv4Addr, target: Ipv4Addr) -> io::Result<()> {
@@ -104,6 +125,18 @@ fn claimant(packet: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
         }
         IpAddr::V6(ip) if *packet.first()? == ADVERTISEMENT && *packet.get(8..24)? == ip.octets() => {
             packet.get(24..32)?.strip_prefix(&[OPTION_TARGET_MAC, 1])?
+        }
+        _ => return None,
+    };
+    mac.try_into().ok()
+}
+
+/// The sender of a packet like that of [`NeighbourSocket::probe`].
+fn prober(packet: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
+    let mac = match ip {
+        IpAddr::V4(ip) if *packet.get(14..18)? == [0; 4] && *packet.get(24..28)? == ip.octets() => packet.get(8..14)?,
+        IpAddr::V6(ip) if *packet.first()? == SOLICITATION && *packet.get(8..24)? == ip.octets() => {
+            packet.get(24..32)?.strip_prefix(&[OPTION_SOURCE_MAC, 1])?
         }
         _ => return None,
     };

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo};
+use netlink_packet_route::route::{RouteAddress, RouteAttribute};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 
 use super::{Netlink, ROUTE_PROTOCOL, ignoring};
@@ -14,6 +16,9 @@ const MARK: AddressAttribute = AddressAttribute::Protocol(AddressProtocol::Other
 /// Kernels without `IFA_PROTO`, such as that of RHEL 9, ignore [`MARK`] but keep this metric. It would apply to the
 /// address's prefix route, and a floating address has none. The value is "rmda" in ASCII.
 const METRIC_MARK: AddressAttribute = AddressAttribute::RoutePriority(0x726d_6461);
+/// Addresses that are reserved for benchmarks (RFC 2544, RFC 5180), and so are on no link. Only their route is looked up.
+const OFF_LINK4: Ipv4Addr = Ipv4Addr::new(198, 19, 255, 254);
+const OFF_LINK6: Ipv6Addr = Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1);
 
 impl Netlink {
     /// The floating addresses that this host holds, with their interfaces.
@@ -51,6 +56,24 @@ impl Netlink {
         }
         let deleted = self.order(RouteNetlinkMessage::DelAddress(message(interface, ip)), 0);
         ignoring(&[libc::EADDRNOTAVAIL, libc::ENODEV], deleted)
+    }
+
+    /// The gateway through which this interface reaches other networks, in the family of `ip`.
+    pub fn router(&mut self, interface: u32, ip: IpAddr) -> io::Result<Option<IpAddr>> {
+        let mut query = match ip {
+            IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(OFF_LINK4, 32).build(),
+            IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(OFF_LINK6, 128).build(),
+        };
+        query.attributes.push(RouteAttribute::Oif(interface));
+        let gateway = |attribute: &RouteAttribute| match attribute {
+            RouteAttribute::Gateway(RouteAddress::Inet(ip)) => Some(IpAddr::from(*ip)),
+            RouteAttribute::Gateway(RouteAddress::Inet6(ip)) => Some(IpAddr::from(*ip)),
+            _ => None,
+        };
+        Ok(self.request(RouteNetlinkMessage::GetRoute(query), 0)?.iter().find_map(|message| match message {
+            RouteNetlinkMessage::NewRoute(route) => route.attributes.iter().find_map(gateway),
+            _ => None,
+        }))
     }
 
     pub(crate) fn delete_floating_addresses(&mut self) -> io::Result<()> {

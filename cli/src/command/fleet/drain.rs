@@ -129,12 +129,12 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
     Ok(end.code())
 }
 
-/// A host releases a floating address only through its agent. Without one, its kernel keeps answering.
+/// Without its agent, a host keeps a floating address for some time, and for good if the agent hangs.
 fn stuck_address(host: &str, Address { address, announce }: &Address) -> Option<String> {
     let announce = announce.as_ref().filter(|announce| announce.host.as_deref() == Some(host))?;
     let (length, interface) = (if address.contains(':') { 128 } else { 32 }, announce.interface.as_deref());
     Some(format!(
-        "{address} stays on {host} until its agent is back, and is forwarded to the backends that it knew last; \
+        "{address} stays on {host} for 30 seconds or more after its agent stopped, and is forwarded to the backends that it knew last; \
          to move it now, run `ip address del {address}/{length} dev {}` on {host}",
         interface.unwrap_or("INTERFACE")
     ))

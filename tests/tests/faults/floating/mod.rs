@@ -170,6 +170,41 @@ fn the_address_leaves_a_holder_that_sends_but_does_not_receive() {
 }
 
 #[test]
+fn a_standby_that_receives_nothing_takes_nothing_and_a_holder_without_an_agent_gives_the_address_up() {
+    let mut site = Site::on(Fleet::up("f-float-deaf", 3).unwrap());
+    let (ip, holder) = site.announce((200..220).map(|last| site.address(last)));
+    site.wait_for_service(ip);
+    let standby = if holder == "h2" { "h3" } else { "h2" };
+    let takeovers = site.metric(standby, "remuda_floating_takeovers_total");
+    let fault = site.fleet.lab.one_way(standby, Direction::ToHost).unwrap();
+    pass(Duration::from_secs(4));
+    assert_eq!(site.holders(ip), [holder.as_str()]);
+    assert_eq!(site.metric(standby, "remuda_floating_takeovers_total"), takeovers);
+    fault.heal().unwrap();
+
+    let talkers = Talkers::start(&site.client);
+    talkers.open(&[(ip, 8080).into()], CONNECTIONS).unwrap();
+    site.fleet.lab.kill(&holder).unwrap();
+    let has_moved = || Ok(matches!(&site.holders(ip)[..], [one] if *one != holder).then_some(()));
+    wait_for("the address moves", 2 * LIMIT, has_moved).unwrap();
+    site.wait_for_service(ip);
+    assert_eq!(talkers.heard(), (CONNECTIONS, Vec::new()));
+    drop(talkers);
+    site.end();
+}
+
+#[test]
+fn the_last_host_takes_the_address() {
+    let site = Site::on(Fleet::up("f-float-last", 2).unwrap());
+    let (ip, holder) = site.announce((200..220).map(|last| site.address(last)));
+    let fault = site.fleet.lab.one_way(&holder, Direction::Both).unwrap();
+    wait_for("h1 takes it", LIMIT, || Ok(site.holders(ip).contains(&"h1".to_owned()).then_some(()))).unwrap();
+    site.wait_for_service(ip);
+    fault.heal().unwrap();
+    site.end();
+}
+
+#[test]
 #[ignore = "needs --full"]
 fn the_address_outlives_its_agent_exposes_no_port_of_the_host_and_is_released() {
     let mut site = Site::on(Fleet::up("f-float-agent", 3).unwrap());
