@@ -170,3 +170,17 @@ fn a_service_cannot_fill_the_map_of_ipv6_addresses_or_name_the_hash_of_one() {
     assert!(!cluster.has(FrontendKey::External { ip: hash, protocol: TCP, port: 80 }));
     assert_eq!(cluster.take_warnings(), [(); 2].map(|()| ("default/web".to_owned(), Reason::UnsupportedAddress)));
 }
+
+#[test]
+fn a_service_whose_address_is_beyond_the_limit_of_the_cluster_gets_a_warning() {
+    let numbered = |number: u8| {
+        let ips: Vec<String> = (1..=64).map(|n| format!("2001:db8:1:{number:x}::{n}")).collect();
+        let cluster_ip = format!("fd00:96::1{number:02x}");
+        service(&format!("s{number}"), &cluster_ip, json!({ "clusterIPs": [cluster_ip], "externalIPs": ips }))
+    };
+    let mut cluster = dual_stack();
+    cluster.put((1..=128).map(numbered));
+    assert_eq!((cluster.desired().host.dedicated6.len(), cluster.take_warnings()), (8192, vec![]));
+    cluster.put([numbered(0)]);
+    assert_eq!(cluster.take_warnings(), [("default/s128".into(), Reason::UnsupportedAddress)]);
+}

@@ -40,6 +40,7 @@ use rescues::{Rescues, rescues};
 pub use checks::Check;
 pub use hosts::{local_address, private_network, tunnel_address};
 pub use next::desired_after;
+pub use ports::DEDICATED6_MAX;
 pub use units::unit_spec;
 
 /// Everything this host should hold.

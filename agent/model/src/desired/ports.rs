@@ -11,8 +11,8 @@ use crate::shelf::Shelf;
 /// Frontends on host addresses come last in the order of keys.
 pub(super) const FIRST: FrontendKey = FrontendKey::Published { protocol: 0, port: 0 };
 
-/// Half of map HOSTS6. If that were full, no host setting could be applied.
-const DEDICATED6_MAX: usize = 8192;
+/// The dedicated IPv6 addresses that a host serves: half of map HOSTS6. If that were full, no host setting could be applied.
+pub const DEDICATED6_MAX: usize = 8192;
 
 /// Returns `host` with the port lists that follow from `frontends`.
 pub(super) fn with_ports(host: HostConfig, frontends: &Shelf<FrontendKey, Frontend>) -> HostConfig {

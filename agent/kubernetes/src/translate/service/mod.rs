@@ -9,8 +9,9 @@ mod names;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddrV4;
+use std::net::{IpAddr, SocketAddrV4};
 
+use remuda_agent_model::desired::DEDICATED6_MAX;
 use remuda_api::assignment::{Ring, RingMember};
 
 pub(super) use self::balancers::Balancers;
@@ -21,13 +22,14 @@ use crate::objects::{Key, Kind};
 use crate::translate::common::Context;
 use crate::translate::common::claims::{Claim, Claims};
 use crate::translate::common::ids::{Leases, Pool, Renewal, digest, shared_digest};
-use crate::translate::common::output::{HealthCheck, Output, Sent};
+use crate::translate::common::output::{HealthCheck, Output, Reason, Sent};
 use crate::translate::common::store::Pairs;
 
 /// What is kept of a Service between translations.
 #[derive(Default)]
 struct State {
     claims: Box<[Claim]>,
+    dedicated6: Box<[IpAddr]>,
     ids: Leases,
     backend_ids: Leases,
     pods: Box<[Key]>,
@@ -45,6 +47,9 @@ pub(super) struct Services {
     backend_ids: Pool,
     /// The services whose tables depend on a pod.
     by_pod: Pairs,
+    /// The external IPv6 addresses that are no node's, and the services that have one beyond the cluster's limit.
+    dedicated6: BTreeSet<(IpAddr, Key)>,
+    over_limit: BTreeSet<Key>,
     pub(super) health_checks: BTreeMap<Key, HealthCheck>,
 }
 
@@ -56,6 +61,8 @@ impl Services {
             ids: Pool::for_services(),
             backend_ids: Pool::for_backends(inherited),
             by_pod: Pairs::default(),
+            dedicated6: BTreeSet::new(),
+            over_limit: BTreeSet::new(),
             health_checks: BTreeMap::new(),
         }
     }
@@ -72,12 +79,20 @@ impl Services {
         let mut rivals = BTreeSet::new();
         for key in &keys {
             let service = at.store.services.get(key);
-            let claims = service.map(|service| Frontends::of(service, at).claims(service)).unwrap_or_default();
+            let frontends = service.map(|service| Frontends::of(service, at)).unwrap_or_default();
+            let claims = service.map(|service| frontends.claims(service)).unwrap_or_default();
             let state = self.states.entry(key.clone()).or_default();
             self.claims.replace(key, &state.claims, &claims, &mut rivals);
             state.claims = claims;
+            state.dedicated6.iter().for_each(|ip| _ = self.dedicated6.remove(&(*ip, key.clone())));
+            let external = frontends.outside.iter().filter_map(|one| one.ip);
+            state.dedicated6 = external.filter(|ip| ip.is_ipv6() && at.topology.of_address(*ip).is_none()).collect();
+            self.dedicated6.extend(state.dedicated6.iter().map(|ip| (*ip, key.clone())));
         }
         keys.extend(rivals);
+        let over_limit = self.over_limit();
+        keys.extend(over_limit.symmetric_difference(&self.over_limit).cloned());
+        self.over_limit = over_limit;
         let mut has_changed = false;
         for key in keys {
             let health_check = self.update_one(&key, at, output);
@@ -88,12 +103,22 @@ impl Services {
         has_changed
     }
 
+    /// The dataplane serves the lowest addresses.
+    fn over_limit(&self) -> BTreeSet<Key> {
+        if self.dedicated6.len() <= DEDICATED6_MAX {
+            return BTreeSet::new();
+        }
+        let addresses: BTreeSet<IpAddr> = self.dedicated6.iter().map(|(ip, _)| *ip).collect();
+        let Some(first) = addresses.into_iter().nth(DEDICATED6_MAX) else { return BTreeSet::new() };
+        self.dedicated6.iter().filter(|(ip, _)| *ip >= first).map(|(_, key)| key.clone()).collect()
+    }
+
     fn update_one(&mut self, key: &Key, at: Context, output: &mut Output) -> Option<HealthCheck> {
         let state = &mut **self.states.get_mut(key)?;
         let service = at.store.services.get(key);
         let mut ids = Renewal::new(&mut self.ids, &mut state.ids);
         let mut backend_ids = Renewal::new(&mut self.backend_ids, &mut state.backend_ids);
-        let built = match service {
+        let mut built = match service {
             Some(service) => {
                 let (claims, ids, backend_ids) = (&self.claims, &mut ids, &mut backend_ids);
                 Builder { at, key, service, claims, ids, backend_ids, groups: Vec::new(), built: Built::default() }
@@ -101,6 +126,12 @@ impl Services {
             }
             None => Built::default(),
         };
+        if self.over_limit.contains(key) {
+            let message = format!(
+                "an external IPv6 address is not served: the cluster has more than {DEDICATED6_MAX}, and the lowest are served"
+            );
+            built.findings.push((Reason::UnsupportedAddress, message));
+        }
         ids.finish();
         backend_ids.finish();
         state.service.replace(built.services, output);
