@@ -120,6 +120,7 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         endpoint_mtu: tunnel_mtu.saturating_sub(OVERHEAD_BYTES),
         tunnel_port: host.options.tunnel_port.unwrap_or(TUNNEL_PORT),
         wireguard: cluster.wireguard,
+        is_encryption_optional: cluster.is_encryption_optional,
         routed_clients: cluster.routed_clients.clone(),
         is_published_by_identity: cluster.is_published_by_identity,
         is_dns_restricted: cluster.is_dns_restricted,

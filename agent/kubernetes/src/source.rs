@@ -105,7 +105,11 @@ pub async fn run_with(
             Some(problem) => problems.set(NODE_PROBLEM, problem),
             None => problems.clear(NODE_PROBLEM),
         }
-        let key = unpublished_key(encryption.borrow().as_ref().filter(|_| has_wireguard), &translator);
+        let key = match has_wireguard {
+            true => unpublished_key(encryption.borrow().as_ref(), &translator),
+            // Nodes in transition return to clear text when they see this.
+            false => translator.published_key().filter(|key| !key.is_empty()).map(|_| String::new()),
+        };
         let mut patches = Vec::from_iter(key.map(NodePatch::WireguardKey));
         patches.extend(translator.has_outdated_condition().then_some(NodePatch::NetworkAvailable));
         patches.extend(translator.unpublished_routing().map(NodePatch::RoutesNatively));
@@ -128,6 +132,7 @@ fn warn(warning: Warning, events: &mpsc::Sender<Warning>) {
 
 /// This node's public key, if its Node exists and has another one or none.
 fn unpublished_key(report: Option<&HostReport>, translator: &Translator) -> Option<String> {
-    let own = report?.keys.iter().find(|key| key.epoch == KEY_EPOCH)?;
+    // Nodes in transition start to encrypt when all have a key, so it must work.
+    let own = report.filter(|report| report.error.is_empty())?.keys.iter().find(|key| key.epoch == KEY_EPOCH)?;
     (translator.published_key()? != own.key).then(|| own.key.clone())
 }

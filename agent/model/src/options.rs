@@ -77,6 +77,8 @@ pub struct KubernetesOptions {
     pub cluster_domain: String,
     pub cluster_dns: Ipv4Addr,
     pub wireguard: bool,
+    /// With `wireguard`: clear text is accepted, and is sent until every node has a key.
+    pub is_encryption_optional: bool,
     /// See [`remuda_api::assignment::Environment::routed_clients`].
     pub routed_clients: Vec<Ipv4Network>,
     /// See [`remuda_api::policy::PublishedPolicy::Identity`].

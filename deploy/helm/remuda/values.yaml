@@ -51,7 +51,7 @@ loadBalancer:
 
 # Between nodes: vxlan, or native, which needs no tunnel between nodes on one subnet. native excludes encryption.
 routing: vxlan
-# Between nodes: none or wireguard.
+# Between nodes: none or wireguard. In a running cluster, roll out transition before you change from one to the other.
 encryption: none
 # The MTU of pods. 0 derives it from the node's interface.
 mtu: 0

@@ -201,3 +201,31 @@ fn upgrades_crashes_and_an_api_outage_break_no_connection() {
 fn a_rolling_update_and_a_new_ingress_node_fail_no_request() {
     on_remuda(&[], &[&services::matrix, &rolling_update, &moved_ingress]);
 }
+
+fn encryption_rollout(cluster: &Cluster) -> Result<()> {
+    let tunnelled = || {
+        let packets = cluster.shell("n2", "cat /sys/class/net/remudawg*/statistics/rx_packets || true")?;
+        anyhow::Ok(packets.lines().filter_map(|line| line.parse::<u64>().ok()).sum::<u64>())
+    };
+    for mode in ["transition", "wireguard"] {
+        under_traffic(cluster, &format!("rollout of encryption={mode}"), &EVERY_PATH, &|| {
+            cluster.install(&built("remuda"), &[&format!("encryption={mode}")])?;
+            let before = tunnelled()?;
+            eventually("the traffic is encrypted", &|| {
+                ensure!(tunnelled()? > before + 100);
+                Ok(())
+            })
+        })?;
+    }
+    cluster.install(&built("remuda"), &["encryption=transition"])?;
+    cluster.install(&built("remuda"), &["encryption=none"])?;
+    let keys = cluster.kubectl("get nodes -o jsonpath={..metadata.annotations}")?;
+    ensure!(!keys.contains("wireguard-key"), "{keys}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs --full"]
+fn encryption_is_rolled_out_without_a_failed_connection() {
+    on_remuda(&[], &[&services::matrix, &encryption_rollout, &services::matrix]);
+}

@@ -77,7 +77,7 @@ fn event(warning: &Warning, node_name: &str, now: SystemTime) -> (String, Value)
 /// A part of this node's object that the agent maintains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NodePatch {
-    /// The public key, in hex.
+    /// The public key, in hex. Empty if the node does not encrypt.
     WireguardKey(String),
     RoutesNatively(bool),
     /// Some cloud controllers set `NetworkUnavailable` on a new node and leave it to the network plugin to clear.
@@ -88,8 +88,10 @@ impl NodePatch {
     fn body(&self, now: SystemTime) -> Value {
         let now = humantime::format_rfc3339_seconds(now).to_string();
         match self {
-            NodePatch::WireguardKey(key) => json!({ "metadata": { "annotations": { KEY_ANNOTATION: key } } }),
             // A null removes the annotation.
+            NodePatch::WireguardKey(key) => {
+                json!({ "metadata": { "annotations": { KEY_ANNOTATION: Some(key).filter(|key| !key.is_empty()) } } })
+            }
             NodePatch::RoutesNatively(is_on) => {
                 json!({ "metadata": { "annotations": { ROUTING_ANNOTATION: is_on.then_some("native") } } })
             }

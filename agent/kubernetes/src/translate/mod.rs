@@ -17,7 +17,7 @@ use remuda_api::encryption::Plan;
 
 pub(crate) use self::common::ids::digest;
 pub(crate) use self::common::nodes::KEY_EPOCH;
-use self::common::nodes::{Nodes, Topology};
+use self::common::nodes::Nodes;
 use self::common::output::Output;
 pub use self::common::output::{HealthCheck, Reason, Translation, Update, Warning};
 pub use self::common::store::Change;
@@ -143,17 +143,17 @@ impl Translator {
         }
         let mut output = Output::default();
         let has_nodes = std::mem::take(&mut self.dirty.has_nodes);
-        let pools_before = has_nodes.then(|| (self.nodes.topology.service_pools.clone(), self.nodes.topology.prefix));
+        let fleet_before = has_nodes.then(|| fleet(&self.options, &self.nodes));
         let has_moved = has_nodes && self.nodes.read(&self.store, &self.options, &mut output);
         if self.nodes.topology.own_id == 0 {
             return Translation { warnings: output.warnings, ..Translation::default() };
         }
         output.is_full = self.node_id != self.nodes.topology.own_id;
         self.node_id = self.nodes.topology.own_id;
-        let Topology { service_pools, prefix, .. } = &self.nodes.topology;
-        let prefix = *prefix;
-        if output.is_full || pools_before.is_some_and(|(pools, before)| pools != *service_pools || before != prefix) {
-            output.delta.fleet = Some(fleet(&self.options, &self.nodes.topology));
+        let prefix = self.nodes.topology.prefix;
+        if output.is_full || has_nodes {
+            let current = fleet(&self.options, &self.nodes);
+            output.delta.fleet = (output.is_full || fleet_before.as_ref() != Some(&current)).then_some(current);
         }
         if has_nodes {
             self.nodes.send(&mut output);
@@ -231,9 +231,10 @@ impl Translator {
     }
 }
 
-fn fleet(options: &Options, topology: &Topology) -> Fleet {
-    // No server could tell when all nodes are ready to switch, so a node with WireGuard never sends clear text.
-    let plan = Plan { epochs: vec![KEY_EPOCH], send_epoch: KEY_EPOCH, is_required: true };
+fn fleet(options: &Options, nodes: &Nodes) -> Fleet {
+    let (topology, is_required) = (&nodes.topology, !options.is_encryption_optional);
+    let send_epoch = if is_required || !nodes.lacks_key { KEY_EPOCH } else { 0 };
+    let plan = Plan { epochs: vec![KEY_EPOCH], send_epoch, is_required };
     Fleet {
         overlay_pools: options.pod_pools().iter().map(ToString::to_string).collect(),
         vip_pools: topology.service_pools.iter().map(ToString::to_string).collect(),

@@ -103,6 +103,22 @@ fn wireguard_is_required_and_uses_the_valid_keys_in_annotations() {
 }
 
 #[test]
+fn a_node_in_transition_encrypts_while_all_nodes_have_keys_and_accepts_clear_text() {
+    let keyed = |number: u8| {
+        let key = format!("{number:02x}").repeat(32);
+        with(node(number), json!({ "metadata": { "annotations": { "remuda.io/wireguard-key": key } } }))
+    };
+    let mut cluster = Cluster::with(Options { wireguard: true, is_encryption_optional: true, ..options("n1") });
+    let down = with(node(4), json!({ "status": { "conditions": [{ "type": "Ready", "status": "False" }] } }));
+    let plans = [vec![keyed(1), keyed(2)], vec![keyed(3), down], vec![node(2)]].map(|nodes| {
+        cluster.put(nodes);
+        let plan = cluster.assignment().fleet.unwrap().encryption.unwrap();
+        (plan.send_epoch, plan.is_required)
+    });
+    assert_eq!(plans, [(0, false), (1, false), (0, false)]);
+}
+
+#[test]
 fn a_local_pod_has_an_endpoint_before_it_has_an_address() {
     let pending =
         |name, node| object("Pod", name, json!({ "spec": { "nodeName": node }, "status": { "phase": "Pending" } }));

@@ -96,8 +96,8 @@ pub struct KubernetesArgs {
     /// Address of the DNS server that the kubelet gives to pods [default: 10.96.0.10]
     #[arg(long, value_name = "IP", requires = "kubernetes")]
     cluster_dns: Option<Ipv4Addr>,
-    /// Encryption of pod traffic between Kubernetes nodes [default: off]
-    #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["off", "wireguard"])]
+    /// Encryption of pod traffic between Kubernetes nodes; `transition` works beside both other modes [default: off]
+    #[arg(long, value_name = "MODE", requires = "kubernetes", value_parser = ["off", "transition", "wireguard"])]
     encryption: Option<String>,
     /// Range of clients that may route to pods and cluster IPs through any node; repeatable
     #[arg(long, value_name = "CIDR", requires = "kubernetes", value_delimiter = ',')]
@@ -148,7 +148,8 @@ impl KubernetesArgs {
             service_cidr6: self.service_cidr6,
             cluster_domain: self.cluster_domain.clone().unwrap_or_else(|| "cluster.local".to_owned()),
             cluster_dns: self.cluster_dns.unwrap_or(Ipv4Addr::new(10, 96, 0, 10)),
-            wireguard: self.encryption.as_deref() == Some("wireguard"),
+            wireguard: matches!(self.encryption.as_deref(), Some("wireguard" | "transition")),
+            is_encryption_optional: self.encryption.as_deref() == Some("transition"),
             routed_clients: self.routed_clients.clone(),
             is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
             is_dns_restricted: self.dns_egress.as_deref() == Some("enforce"),

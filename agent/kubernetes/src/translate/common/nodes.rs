@@ -99,6 +99,8 @@ pub(crate) struct Nodes {
     pub(crate) topology: Topology,
     /// The last records that included this node.
     records: Vec<assignment::Node>,
+    /// Some ready node has not published a WireGuard key. One that is down or still joining does not count.
+    pub(crate) lacks_key: bool,
     ranges: Ranges,
     sent: Sent<u32>,
     reported: BTreeMap<Key, Box<[u64]>>,
@@ -160,6 +162,8 @@ impl Nodes {
         for own in records.iter_mut().filter(|record| record.id == topology.own_id) {
             own.frontend_ips.extend(self.own_addresses.iter().filter(is_unlisted).map(ToString::to_string));
         }
+        let is_ready = |record: &assignment::Node| store.nodes.get(&*record.name).is_some_and(|node| !node.is_down);
+        self.lacks_key = records.iter().any(|record| record.public_keys.is_empty() && is_ready(record));
         self.records = records;
         std::mem::replace(&mut self.topology, topology) != self.topology
     }
