@@ -62,7 +62,7 @@ impl Engine {
         Engine::at(lab, &host.netns, &dir(lab).join(&host.name))
     }
 
-    fn at(lab: &str, netns: &str, host_dir: &Path) -> Engine {
+    pub(crate) fn at(lab: &str, netns: &str, host_dir: &Path) -> Engine {
         Engine {
             host: Some(LabHost { lab: lab.to_owned(), netns: netns.to_owned() }),
             socket: host_dir.join(SOCKET),
@@ -97,6 +97,12 @@ impl Engine {
     /// The same engine, which starts with Docker's default bridge and iptables rules from now on.
     pub fn with_bridge(self) -> Engine {
         Engine { has_bridge: true, ..self }
+    }
+
+    /// Writes the `daemon.json` for its next start.
+    pub fn configure(&self, settings: &Value) -> Result<()> {
+        fs::create_dir_all(&self.files).with_context(|| format!("making {}", self.files.display()))?;
+        fs::write(self.files.join("daemon.json"), settings.to_string()).context("writing daemon.json")
     }
 
     /// Where its API listens.

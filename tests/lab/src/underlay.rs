@@ -129,11 +129,7 @@ impl Underlay {
         ])?;
         netns::ip(&["-n", &switch, "link", "set", "br0", "up"])?;
         for index in 0..hosts {
-            let families = self.families_of(index);
-            self.plug(&host_name(index), &self.host(index), &self.addresses(HOST_BASE + 1 + index, families))?;
-            for gateway in self.addresses(CLIENT.into(), families) {
-                netns::ip(&["-n", &self.host(index), "route", "add", "default", "via", &gateway])?;
-            }
+            self.plug_host(index, self.families_of(index))?;
             if are_wires {
                 netns::inside(&switch, || offload::be_a_wire(&host_name(index)))??;
             }
@@ -144,6 +140,16 @@ impl Underlay {
         netns::inside(&self.client(), by_flow)?.context("how the client chooses among ways")?;
         self.announce(&(0..hosts).map(|index| self.host_ip(index)).collect::<Vec<_>>())?;
         self.plug_machine()
+    }
+
+    /// Connects a host to the switch, with the client as its default gateway. Returns its addresses, IPv4 first.
+    pub(crate) fn plug_host(&self, index: usize, families: Families) -> Result<Vec<String>> {
+        let addresses = self.addresses(HOST_BASE + 1 + index, families);
+        self.plug(&host_name(index), &self.host(index), &addresses)?;
+        for gateway in self.addresses(CLIENT.into(), families) {
+            netns::ip(&["-n", &self.host(index), "route", "add", "default", "via", &gateway])?;
+        }
+        Ok(addresses)
     }
 
     /// The client's way to the external address leads over exactly these hosts, each flow over one: what a router does
