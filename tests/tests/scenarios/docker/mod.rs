@@ -6,6 +6,7 @@ mod adoption;
 mod applications;
 mod bad_edits;
 mod data;
+mod differential;
 mod gate;
 mod images;
 mod leaks;
