@@ -67,7 +67,7 @@ pub struct Election {
     /// The same for those heartbeats.
     isolated: BTreeMap<u16, Duration>,
     last_tick: Duration,
-    /// The time of the first tick after the last pause of this process.
+    /// The time of the first tick after the last pause of this process, or of the last tick at which it was isolated.
     resumed: Duration,
     /// How often this host has released an address because another one held it too.
     pub conflicts: u64,
@@ -123,7 +123,7 @@ struct Context {
     stagger: Duration,
     /// The agent of [`Address::other`] is silent, and this is whether its kernel answers through the tunnel.
     is_silent_other_reachable: Option<bool>,
-    /// Silence before this time says nothing about other hosts, because this process was paused.
+    /// Silence before this time says nothing about other hosts, because this process was paused or isolated.
     resumed: Duration,
 }
 
@@ -225,6 +225,9 @@ impl Election {
         self.heard.retain(|_, heard| now.saturating_sub(*heard) < TIMEOUT);
         self.isolated.retain(|_, heard| now.saturating_sub(*heard) < TIMEOUT);
         let (mut actions, is_isolated) = (Vec::new(), self.is_isolated());
+        if is_isolated {
+            self.resumed = now;
+        }
         for (ip, address) in &mut self.addresses {
             let is_alive = |id: &&u16| self.heard.contains_key(id);
             let preferred = address.candidates.iter().take_while(|id| **id != self.node_id).filter(is_alive);

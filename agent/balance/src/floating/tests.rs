@@ -188,6 +188,18 @@ fn a_standby_that_was_paused_does_not_take_the_holder_for_cut_off() {
 }
 
 #[test]
+fn a_standby_that_receives_again_does_not_take_the_holder_for_cut_off() {
+    let mut link = Link::settled(3);
+    let mut standby = link.hosts[1].agent.take().unwrap();
+    for _ in 0..25 {
+        link.run(TICK);
+        assert_eq!(standby.tick(link.now, &|_| false, &|_| false), []);
+    }
+    standby.receive(2, &[], link.now);
+    assert_eq!(standby.tick(link.now + TICK, &|_| true, &|_| false), [(IP, Action::Probe)]);
+}
+
+#[test]
 fn a_host_whose_link_is_down_is_passed_over() {
     let mut link = Link::settled(3);
     (link.hosts[0].is_link_down, link.hosts[1].is_link_down) = (true, true);

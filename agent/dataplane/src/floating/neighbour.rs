@@ -68,11 +68,14 @@ impl NeighbourSocket {
     pub fn probe(&self) -> io::Result<()> {
         match self.ip {
             IpAddr::V4(ip) => self.send_arp(Ipv4Addr::UNSPECIFIED, ip),
-            IpAddr::V6(ip) => {
-                let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | ip.segments()[6], ip.segments()[7]);
-                self.send_discovery(group, [SOLICITATION, 0, OPTION_SOURCE_MAC], ip)
-            }
+            IpAddr::V6(ip) => self.send_discovery(solicited_group(ip), [SOLICITATION, 0, OPTION_SOURCE_MAC], ip),
         }
+    }
+
+    /// Also receives the requests for another address of the family. In IPv4 it does so anyway.
+    pub fn listen_for(&self, other: IpAddr) -> io::Result<()> {
+        let IpAddr::V6(ip) = other else { return Ok(()) };
+        std::net::UdpSocket::from(self.socket.try_clone()?).join_multicast_v6(&solicited_group(ip), self.interface)
     }
 
     /// Makes all neighbours and switches send the address's traffic to this host.
@@ -129,6 +132,10 @@ fn claimant(packet: &[u8], ip: IpAddr) -> Option<[u8; 6]> {
         _ => return None,
     };
     mac.try_into().ok()
+}
+
+fn solicited_group(ip: Ipv6Addr) -> Ipv6Addr {
+    Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | ip.segments()[6], ip.segments()[7])
 }
 
 /// The sender of a packet like that of [`NeighbourSocket::probe`].

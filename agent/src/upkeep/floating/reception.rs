@@ -45,13 +45,13 @@ impl Reception {
         let is_recent = |time: Option<Duration>, limit| time.is_some_and(|time| now < time + limit);
         match self.router {
             Some(router) if is_alone => {
-                self.probe(link, router);
+                self.probe(link, router, ip);
                 return self.socket.is_none() || is_recent(self.received, TIMEOUT);
             }
             // The router is looked up again, because it can be replaced.
             _ if !is_recent(self.searched, SEARCH_INTERVAL) => {
                 (self.searched, self.socket, self.is_confirmed) = (Some(now), None, false);
-                netlink.router(link.index, ip).into_iter().flatten().for_each(|router| self.probe(link, router));
+                netlink.router(link.index, ip).into_iter().flatten().for_each(|router| self.probe(link, router, ip));
             }
             _ if !is_recent(self.searched, TIMEOUT) => {
                 (self.socket, self.router) = (None, self.router.filter(|_| self.is_confirmed));
@@ -61,8 +61,9 @@ impl Reception {
         true
     }
 
-    fn probe(&mut self, link: &Link, router: IpAddr) {
-        let socket = self.socket.take().or_else(|| Some((router, NeighbourSocket::open(link, router).ok()?)));
+    fn probe(&mut self, link: &Link, router: IpAddr, floating: IpAddr) {
+        let open = || NeighbourSocket::open(link, router).ok().filter(|socket| socket.listen_for(floating).is_ok());
+        let socket = self.socket.take().or_else(|| Some((router, open()?)));
         self.socket = socket.filter(|(_, socket)| socket.probe().is_ok());
     }
 }

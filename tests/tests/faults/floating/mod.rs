@@ -184,6 +184,8 @@ fn a_standby_that_receives_nothing_takes_nothing_and_a_holder_without_an_agent_g
 
     let talkers = Talkers::start(&site.client);
     talkers.open(&[(ip, 8080).into()], CONNECTIONS).unwrap();
+    pass(Duration::from_secs(2));
+    let holder = site.wait_for_holders(ip, 1).remove(0);
     site.fleet.lab.kill(&holder).unwrap();
     let has_moved = || Ok(matches!(&site.holders(ip)[..], [one] if *one != holder).then_some(()));
     wait_for("the address moves", 2 * LIMIT, has_moved).unwrap();
