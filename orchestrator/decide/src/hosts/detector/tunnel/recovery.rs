@@ -20,8 +20,8 @@ const ALL_PAIRS_HOSTS_MAX: usize = 7;
 pub(super) struct Recovery {
     /// The stored path MTU at the last evaluation.
     path_mtu: Option<u32>,
-    /// The higher path MTU that the last evaluation found.
-    higher: Option<u32>,
+    /// The higher path MTU that the last evaluation found, and the ends of that path.
+    higher: Option<(u32, [u32; 2])>,
     raised_ms: Option<u64>,
     failed_rises: usize,
     allowed_ms: u64,
@@ -43,7 +43,7 @@ impl Recovery {
         }
         self.path_mtu = state.fleet.path_mtu;
         let is_due = self.path_mtu.is_some() && now_ms >= self.allowed_ms;
-        self.higher = is_due.then(|| narrowest(state, reports)).flatten().filter(|mtu| *mtu > current);
+        self.higher = is_due.then(|| narrowest(state, reports)).flatten().filter(|(mtu, _)| *mtu > current);
     }
 
     pub(super) fn has_news(&self, state: &State) -> bool {
@@ -51,12 +51,13 @@ impl Recovery {
     }
 
     pub(super) fn apply(&self, state: &mut State, now_ms: u64) {
-        let Some(higher) = self.higher.filter(|_| self.has_news(state)) else { return };
+        let Some((higher, ends)) = self.higher.filter(|_| self.has_news(state)) else { return };
         let fleet_mtu = |state: &State| state.tunnel_mtu() + state.underlay_extra_bytes();
         let before = fleet_mtu(state);
         Arc::make_mut(&mut state.fleet).path_mtu = None;
         if higher < fleet_mtu(state) {
-            Arc::make_mut(&mut state.fleet).path_mtu = Some(higher);
+            let fleet = Arc::make_mut(&mut state.fleet);
+            (fleet.path_mtu, fleet.narrow_path) = (Some(higher), Some(ends));
         }
         let message =
             format!("all paths carry larger packets; raised the fleet's MTU from {before} to {}", fleet_mtu(state));
@@ -65,7 +66,7 @@ impl Recovery {
 }
 
 /// The smallest result, as the path MTU is stored. `None` if a host does not report, because its path may be the narrow one.
-fn narrowest<'a>(state: &State, reports: impl Fn(u32) -> Option<&'a [PeerPath]>) -> Option<u32> {
+fn narrowest<'a>(state: &State, reports: impl Fn(u32) -> Option<&'a [PeerPath]>) -> Option<(u32, [u32; 2])> {
     // In a large fleet, a host that joins can end the probes between the hosts that found the limit.
     let is_covered = match state.fleet.narrow_path {
         Some([one, other]) if state.nodes.contains_key(&one) && state.nodes.contains_key(&other) => {
@@ -74,7 +75,7 @@ fn narrowest<'a>(state: &State, reports: impl Fn(u32) -> Option<&'a [PeerPath]>)
         Some(_) => true,
         None => state.nodes.len() <= ALL_PAIRS_HOSTS_MAX,
     };
-    let mut narrowest = is_covered.then_some(u32::MAX)?;
+    let mut narrowest = is_covered.then_some((u32::MAX, [0, 0]))?;
     for &node_id in state.nodes.keys() {
         for path in reports(node_id)? {
             let Some(family) = state.family_between(node_id, path.node_id) else { continue };
@@ -82,7 +83,7 @@ fn narrowest<'a>(state: &State, reports: impl Fn(u32) -> Option<&'a [PeerPath]>)
                 Some(_) => inner_mtu(path.underlay_mtu.saturating_sub(family.extra_bytes())) + family.extra_bytes(),
                 None => path.underlay_mtu,
             };
-            narrowest = narrowest.min(mtu);
+            narrowest = narrowest.min((mtu, [node_id, path.node_id]));
         }
     }
     Some(narrowest)
