@@ -241,7 +241,7 @@ impl View {
             return;
         };
         self.stacks.entry(label(stack)).or_default().containers.insert(label(&endpoint.name));
-        self.index_container(endpoint, at, ip, serves);
+        self.index_container(endpoint, at, ip.filter(|_| is_reachable), serves);
         let Some(ip) = ip else { return };
         let name: Arc<str> = self.full_name(&endpoint.name, stack).into();
         if !endpoint.host_network {
