@@ -71,6 +71,7 @@ pub async fn run_with(
     let (missing, patches) = watch::channel(Vec::new());
     tasks.spawn(client::patch_node(client, options.node_name.clone(), patches, is_ready.clone(), problems.clone()));
     let (has_wireguard, node_name) = (options.wireguard, options.node_name.clone());
+    let is_optional = options.is_encryption_optional;
     let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
     let mut translator = Translator::new(options, &backends);
     drop(backends);
@@ -106,7 +107,11 @@ pub async fn run_with(
             None => problems.clear(NODE_PROBLEM),
         }
         let key = match has_wireguard {
-            true => unpublished_key(encryption.borrow().as_ref(), &translator),
+            // Nodes in transition start to encrypt when all have a key, so it must work.
+            true => {
+                let report = encryption.borrow();
+                unpublished_key(report.as_ref().filter(|report| !is_optional || report.error.is_empty()), &translator)
+            }
             // Nodes in transition return to clear text when they see this.
             false => translator.published_key().filter(|key| !key.is_empty()).map(|_| String::new()),
         };
@@ -132,7 +137,6 @@ fn warn(warning: Warning, events: &mpsc::Sender<Warning>) {
 
 /// This node's public key, if its Node exists and has another one or none.
 fn unpublished_key(report: Option<&HostReport>, translator: &Translator) -> Option<String> {
-    // Nodes in transition start to encrypt when all have a key, so it must work.
-    let own = report.filter(|report| report.error.is_empty())?.keys.iter().find(|key| key.epoch == KEY_EPOCH)?;
+    let own = report?.keys.iter().find(|key| key.epoch == KEY_EPOCH)?;
     (translator.published_key()? != own.key).then(|| own.key.clone())
 }
