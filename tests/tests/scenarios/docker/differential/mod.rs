@@ -84,6 +84,8 @@ fn compare(name: &str, families: Families, modes: &[Mode]) -> Result<Option<BTre
     let observe =
         |case: &Case| case.observe(&docker, known::find(case).any(|known| known.docker.contains(&route::SILENCE)));
     let expected: Vec<String> = cases.iter().map(observe).collect();
+    let external = cases.iter().zip(&expected).find(|(case, _)| case.behaviour == "external name").map(|found| found.1);
+    ensure!(external.is_some_and(|found| found.contains("198.51.100.53")), "the upstream does not work: {external:?}");
     figure::seconds("differential: start and Docker", began.elapsed());
     let mut findings = Findings::default();
     for &mode in modes {
@@ -115,7 +117,9 @@ impl Findings {
         println!("{line}");
         if let Some(known) = known::find(case).find(|known| known.explains(docker, &remuda)) {
             self.rows.insert(known.row);
-        } else if docker != remuda || docker == route::SILENCE || docker.starts_with(cases::ERROR) {
+        } else if docker != remuda
+            || [route::SILENCE, cases::ERROR, "corrupt"].iter().any(|bad| docker.starts_with(bad))
+        {
             // A case that fails on both systems proves nothing.
             self.errors.push(line);
         }
