@@ -71,7 +71,6 @@ pub async fn run_with(
     let (missing, patches) = watch::channel(Vec::new());
     tasks.spawn(client::patch_node(client, options.node_name.clone(), patches, is_ready.clone(), problems.clone()));
     let (has_wireguard, node_name) = (options.wireguard, options.node_name.clone());
-    let is_optional = options.is_encryption_optional;
     let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
     let mut translator = Translator::new(options, &backends);
     drop(backends);
@@ -106,15 +105,7 @@ pub async fn run_with(
             Some(problem) => problems.set(NODE_PROBLEM, problem),
             None => problems.clear(NODE_PROBLEM),
         }
-        let key = match has_wireguard {
-            // Nodes in transition start to encrypt when all have a key, so it must work.
-            true => {
-                let report = encryption.borrow();
-                unpublished_key(report.as_ref().filter(|report| !is_optional || report.error.is_empty()), &translator)
-            }
-            // Nodes in transition return to clear text when they see this.
-            false => translator.published_key().filter(|key| !key.is_empty()).map(|_| String::new()),
-        };
+        let key = unpublished_key(encryption.borrow().as_ref(), &translator);
         let mut patches = Vec::from_iter(key.map(NodePatch::WireguardKey));
         patches.extend(translator.has_outdated_condition().then_some(NodePatch::NetworkAvailable));
         patches.extend(translator.unpublished_routing().map(NodePatch::RoutesNatively));
@@ -135,8 +126,13 @@ fn warn(warning: Warning, events: &mpsc::Sender<Warning>) {
     let _ = events.try_send(warning);
 }
 
-/// This node's public key, if its Node exists and has another one or none.
+/// The key that this node's Node lacks. It is empty if the node does not encrypt, so that nodes in transition send clear text.
 fn unpublished_key(report: Option<&HostReport>, translator: &Translator) -> Option<String> {
-    let own = report?.keys.iter().find(|key| key.epoch == KEY_EPOCH)?;
-    (translator.published_key()? != own.key).then(|| own.key.clone())
+    let (options, mut key) = (translator.options(), "");
+    if options.wireguard {
+        // Nodes in transition start to encrypt when all have a key, so it must work.
+        let report = report.filter(|report| !options.is_encryption_optional || report.error.is_empty())?;
+        key = &report.keys.iter().find(|key| key.epoch == KEY_EPOCH)?.key;
+    }
+    (translator.published_key()? != key).then(|| key.to_owned())
 }

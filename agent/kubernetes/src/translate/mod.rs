@@ -96,6 +96,10 @@ impl Translator {
         self.balancers.next_write.as_ref().filter(|_| !self.store.is_listing(Kind::Service))
     }
 
+    pub(crate) fn options(&self) -> &Options {
+        &self.options
+    }
+
     pub(crate) fn node_count(&self) -> usize {
         self.store.nodes.len()
     }
