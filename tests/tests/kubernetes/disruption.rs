@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use remuda_lab::built;
 use remuda_lab::kubernetes::Cluster;
+use serde_json::{Value, json};
 
 use crate::services;
-use crate::site::{AGENT_PID, ask, deploy, eventually, fixture, on_remuda, outcome};
+use crate::site::{AGENT_PID, ask, deploy, eventually, fixture, on_remuda, outcome, pod_ip};
 
 const API_OUTAGE: Duration = Duration::from_mins(2);
 const CLUSTER_IP: [&str; 2] = ["flows/10.96.1.1:80", "connects/10.96.1.1:80"];
@@ -202,30 +203,53 @@ fn a_rolling_update_and_a_new_ingress_node_fail_no_request() {
     on_remuda(&[], &[&services::matrix, &rolling_update, &moved_ingress]);
 }
 
+/// Gives only the agent on `n1` another mode of encryption.
+fn set_encryption_of_n1(cluster: &Cluster, mode: &str) -> Result<()> {
+    let mut set: Value = serde_json::from_str(&cluster.kubectl("-n kube-system get daemonset/remuda -o json")?)?;
+    set["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
+    let container = &mut set["spec"]["template"]["spec"]["containers"][0];
+    let list = if container["args"].is_array() { "args" } else { "command" };
+    let mut args = container[list].as_array_mut().context("the agent has no arguments")?.iter_mut();
+    let flag = args.find(|arg| arg.as_str().is_some_and(|arg| arg.starts_with("--encryption=")));
+    *flag.context("the agent has no --encryption")? = format!("--encryption={mode}").into();
+    cluster.submit("replace", &set.to_string())?;
+    let on_n1 = "pods -l app.kubernetes.io/name=remuda --field-selector spec.nodeName=n1";
+    cluster.kubectl(&format!("-n kube-system delete {on_n1}"))?;
+    await_agent(cluster, "192.168.211.11")?;
+    let pod = cluster.kubectl(&format!("-n kube-system get {on_n1} -o json"))?;
+    ensure!(pod.contains(&format!("--encryption={mode}")), "{pod}");
+    Ok(())
+}
+
+/// The lab's `wireguard-go` ends with the agent's pod, so only the first rollout can run under traffic.
 fn encryption_rollout(cluster: &Cluster) -> Result<()> {
-    let tunnelled = || {
-        let packets = cluster.shell("n2", "cat /sys/class/net/remudawg*/statistics/rx_packets || true")?;
+    let received = || {
+        let packets = cluster.shell("n2", "cat /sys/class/net/remudawg*/statistics/rx_packets")?;
         anyhow::Ok(packets.lines().filter_map(|line| line.parse::<u64>().ok()).sum::<u64>())
     };
-    for mode in ["transition", "wireguard"] {
-        under_traffic(cluster, &format!("rollout of encryption={mode}"), &EVERY_PATH, &|| {
-            cluster.install(&built("remuda"), &[&format!("encryption={mode}")])?;
-            let before = tunnelled()?;
-            eventually("the traffic is encrypted", &|| {
-                ensure!(tunnelled()? > before + 100);
-                Ok(())
-            })
+    under_traffic(cluster, "rollout of encryption=transition", &EVERY_PATH, &|| {
+        cluster.install(&built("remuda"), &["encryption=transition"])?;
+        let before = received()?;
+        eventually("the traffic is encrypted", &|| {
+            ensure!(received()? > before + 100);
+            Ok(())
+        })
+    })?;
+    for (mode, keys) in [("wireguard", 2), ("off", 1)] {
+        set_encryption_of_n1(cluster, mode)?;
+        eventually(&format!("a node in transition works beside one with {mode}"), &|| {
+            let annotations = cluster.kubectl("get nodes -o jsonpath={..metadata.annotations}")?;
+            ensure!(annotations.matches("wireguard-key").count() == keys, "{annotations}");
+            let answers = ask(cluster, "n1/client", 4, &[&format!("tcp/{}:7000", pod_ip(cluster, "b")?)])?;
+            ensure!(outcome(&answers[0]) == "b", "{answers:?}");
+            Ok(())
         })?;
     }
-    cluster.install(&built("remuda"), &["encryption=transition"])?;
-    cluster.install(&built("remuda"), &["encryption=none"])?;
-    let keys = cluster.kubectl("get nodes -o jsonpath={..metadata.annotations}")?;
-    ensure!(!keys.contains("wireguard-key"), "{keys}");
     Ok(())
 }
 
 #[test]
 #[ignore = "needs --full"]
-fn encryption_is_rolled_out_without_a_failed_connection() {
-    on_remuda(&[], &[&services::matrix, &encryption_rollout, &services::matrix]);
+fn nodes_in_transition_work_beside_nodes_with_and_without_encryption() {
+    on_remuda(&[], &[&services::matrix, &encryption_rollout]);
 }
