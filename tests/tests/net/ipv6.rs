@@ -210,6 +210,7 @@ fn an_external_ipv6_address_is_served_by_every_host_and_from_inside() -> Result<
         assert_eq!(answer.client.ip(), underlay6(100));
     }
     assert_eq!(ask_tcp(&pair.container(1, 1), &to)?.server, "h2c1");
+    assert_eq!(ask_tcp(&pair.host(1), &to)?.peer.to_string(), to);
     // Taken away again, it is nobody's.
     let observed = pair.apply(1, &[Action::SetHost(pair.config(1))])?;
     ensure!(observed.host == Some(pair.config(1)), "host 1 serves it no more");

@@ -48,10 +48,11 @@ fn a_connected_udp_socket_sends_to_the_frontend_and_not_to_a_backend() {
 }
 
 #[test]
-fn the_hosts_connected_udp_socket_uses_the_relay_address_unless_it_has_another_source() {
+fn the_hosts_connected_udp_socket_uses_the_relay_address_whatever_its_source() {
     let _d = attach(SOCKET_HOST);
-    reaches(&server(RELAY_OCTETS, AT_C1), "0.0.0.0:0", at(LOOPBACK, AT_C1));
-    reaches(&server(C1, 53), "192.168.77.1:0", at(LOOPBACK, AT_C1));
+    let relay = server(RELAY_OCTETS, AT_C1);
+    reaches(&relay, "0.0.0.0:0", at(LOOPBACK, AT_C1));
+    reaches(&relay, "192.168.77.1:0", at(LOOPBACK, AT_C1));
 }
 
 #[test]
