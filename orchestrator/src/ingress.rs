@@ -59,10 +59,11 @@ async fn store(fleet: &Arc<Fleet>, edit: impl FnOnce(&mut State, u64) + Send + '
 /// Orders one certificate and stores the outcome.
 pub(crate) async fn order_certificate(fleet: Arc<Fleet>, settings: AcmeSettings, host: String) {
     let ordered = match renewal::challenge(&settings, &host) {
-        Some(Challenge::Dns) => timeout(DNS_ORDER_TIMEOUT, order_by_dns(&fleet, &settings, &host)).await,
-        _ => timeout(ORDER_TIMEOUT, order(&fleet, &settings, &host)).await,
+        Some(Challenge::Dns) => order_by_dns(&fleet, &settings, &host).await,
+        _ => timeout(ORDER_TIMEOUT, order(&fleet, &settings, &host))
+            .await
+            .unwrap_or_else(|_| Err("the order timed out".to_owned().into())),
     };
-    let ordered = ordered.unwrap_or_else(|_| Err("the order timed out".to_owned().into()));
     let record = ordered
         .and_then(|(chain, key)| Ok(certificates::record(&renewal::key(&host), &chain, key.as_bytes(), &fleet.vault)?));
     let directory = settings.directory.clone();
@@ -116,9 +117,11 @@ async fn order_by_dns(
         !now.is_enabled || now.settings.acme.as_ref() != Some(settings) || now.credentials != ingress.credentials
     };
     let changed = async { drop(states.wait_for(has_changed).await) };
+    let stopped = |why: &str| Err(format!("the order {why}; {}", acme::lego::leftover_warning(host)).into());
     tokio::select! {
         biased;
-        () = changed => Err("the order was cancelled, because the settings changed".to_owned().into()),
+        () = changed => stopped("was cancelled, because the settings changed"),
+        () = sleep(DNS_ORDER_TIMEOUT) => stopped("timed out"),
         outcome = ordered => outcome,
     }
 }

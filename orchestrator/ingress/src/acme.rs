@@ -124,15 +124,19 @@ impl Account {
             csr_pem: &request.pem()?,
         })
         .await;
-        match obtained {
-            Ok(chain) => Ok((chain, key.serialize_pem())),
-            // lego does not report `Retry-After`, so the request is repeated here to read it.
-            Err(error) if error.is_rate_limited => {
-                let repeated = self.new_order(host, None).await.err().filter(Error::is_busy);
-                Err(repeated.unwrap_or(Error { is_rate_limited: false, ..error }))
-            }
-            Err(error) => Err(error),
+        let lego::Failure { mut error, has_left_record } = match obtained {
+            Ok(chain) => return Ok((chain, key.serialize_pem())),
+            Err(failure) => failure,
+        };
+        // lego does not report `Retry-After`, so the request is repeated here to read it.
+        if error.is_rate_limited {
+            let repeated = self.new_order(host, None).await.err().filter(Error::is_busy);
+            error = repeated.unwrap_or(Error { is_rate_limited: false, ..error });
         }
+        if has_left_record {
+            error.message = format!("{}; {}", error.message, lego::leftover_warning(host));
+        }
+        Err(error)
     }
 }
 

@@ -16,6 +16,7 @@ use remuda_decide::state::{AcmeOrder, Certificate, State};
 use self::names::renewal_ms;
 pub use self::names::{Challenge, challenge, key, wanted};
 pub use self::suggestions::{Suggestion, begin_checks, follow_suggestion, next_checks};
+use crate::acme::lego;
 use crate::certificates::{CERTIFICATES_MAX, Coverage, SELF_SIGNED, condition, shown_name};
 use crate::server_names;
 use crate::table::Table;
@@ -65,6 +66,13 @@ pub fn begin(state: &mut State, host: &str, now_ms: u64) {
     let orders = &mut Arc::make_mut(&mut state.ingress).orders_ms;
     orders.retain(|started_ms| started_ms + ORDERS_WINDOW_MS > now_ms);
     orders.push(now_ms);
+    let is_dns = |settings| matches!(challenge(settings, host), Some(Challenge::Dns));
+    let uses_lego = state.ingress.settings.acme.as_ref().is_some_and(is_dns);
+    let previous = order(state, host);
+    if uses_lego && previous.attempts > 0 && previous.error.is_none() {
+        let message = format!("the previous order ended with its server; {}", lego::leftover_warning(host));
+        state.record(now_ms, EventKind::CertFailed, host, message);
+    }
     let order = order(state, host);
     let backoff_ms = FIRST_BACKOFF_MS.saturating_mul(4_u64.saturating_pow(order.attempts));
     order.not_before_ms = now_ms + backoff_ms.min(BACKOFF_MAX_MS);

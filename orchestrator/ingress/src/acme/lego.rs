@@ -44,6 +44,23 @@ pub(super) struct Request<'a> {
     pub csr_pem: &'a str,
 }
 
+/// Why lego returned no certificate.
+pub(super) struct Failure {
+    pub error: Error,
+    pub has_left_record: bool,
+}
+
+impl From<String> for Failure {
+    fn from(message: String) -> Failure {
+        Failure { error: message.into(), has_left_record: false }
+    }
+}
+
+/// The warning for an order that was stopped. lego handles no signal and has no command that only deletes its record.
+pub fn leftover_warning(host: &str) -> String {
+    format!("delete the TXT record _acme-challenge.{} if it is still in the zone", host.trim_start_matches("*."))
+}
+
 /// Fails unless this server can run a suitable lego.
 pub async fn check() -> Result<(), String> {
     installed_version().await.map(drop)
@@ -72,7 +89,7 @@ fn command() -> Result<Command, String> {
 }
 
 /// Returns the chain as PEM.
-pub(super) async fn obtain(request: Request<'_>) -> Result<String, Error> {
+pub(super) async fn obtain(request: Request<'_>) -> Result<String, Failure> {
     let Request { settings, dns, variables, .. } = request;
     // The settings can come from a backup or from a release with another list.
     providers::check(dns)?;
@@ -95,7 +112,8 @@ pub(super) async fn obtain(request: Request<'_>) -> Result<String, Error> {
     let (status, output) =
         sandbox::run(command, key.as_bytes(), &access, Some(RATE_LIMIT_WAIT)).await.map_err(cannot_run)?;
     if !status.success() {
-        return Err(failure(version, &output, variables).unwrap_or_else(|| format!("lego ended with {status}").into()));
+        let error = failure(version, &output, variables).unwrap_or_else(|| format!("lego ended with {status}").into());
+        return Err(Failure { error, has_left_record: version::has_left_record(&output) });
     }
     let chain = fs::read_to_string(directory.path().join(CHAIN));
     Ok(chain.map_err(|error| format!("cannot read lego's certificate: {error}"))?)

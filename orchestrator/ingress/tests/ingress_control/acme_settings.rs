@@ -4,7 +4,7 @@ use remuda_api::blob::Content;
 use remuda_api::ingress::{AcmeSettings, DnsChallenge, ExternalAccount, IngressSettings};
 use remuda_decide::state::State;
 use remuda_ingress::acme::credentials;
-use remuda_ingress::service;
+use remuda_ingress::{renewal, service};
 
 use super::support::{CONTEXT, Fleet, Inverter, NOW_MS};
 
@@ -53,6 +53,19 @@ fn settings_that_could_run_a_program_or_use_the_servers_files_or_credentials_are
     ] {
         assert!(error(acme(provider, &[variable])).contains(expected), "{variable}");
     }
+}
+
+#[test]
+fn the_record_of_an_order_that_ended_with_its_server_is_named_in_an_event() {
+    let mut state = set(&Fleet::off().state, Some(acme("duckdns", &["DUCKDNS_TOKEN=token"]))).unwrap();
+    let warnings = |state: &State| format!("{:?}", state.events).matches("TXT record _acme-challenge.a.test ").count();
+    renewal::begin(&mut state, "*.a.test", NOW_MS);
+    assert_eq!(warnings(&state), 0);
+    renewal::begin(&mut state, "*.a.test", NOW_MS);
+    assert_eq!(warnings(&state), 1);
+    renewal::fail(&mut state, "*.a.test", "rejected", false, NOW_MS);
+    renewal::begin(&mut state, "*.a.test", NOW_MS);
+    assert_eq!(warnings(&state), 1);
 }
 
 #[test]

@@ -168,6 +168,11 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
     check_confinement(lego);
     fleet.remuda(&["ingress", "enable", "--acme-dns-wait=11m"]).unwrap();
     wait_until("lego ends with its order", LIMIT, || !process::is_alive(lego)).unwrap();
+    let names_record = || {
+        let warning = "the settings changed; delete the TXT record _acme-challenge.wild.test ";
+        fleet.remuda(&["events", "-o", "json"]).unwrap().contains(warning)
+    };
+    wait_until("an event names the record", LIMIT, names_record).unwrap();
     let lego = waiting_lego(fleet, "server");
     fleet.lab.kill("server").unwrap();
     wait_until("lego ends with the server", LIMIT, || !process::is_alive(lego)).unwrap();

@@ -76,6 +76,12 @@ impl Version {
     }
 }
 
+/// Whether the log of either version ends between the creation of a TXT record and its deletion.
+pub(super) fn has_left_record(output: &str) -> bool {
+    let output = output.to_ascii_lowercase();
+    output.rfind("preparing to solve") > output.rfind("cleaning dns-01 challenge")
+}
+
 /// An entry starts with a time such as `2030/01/31 12:00:00`.
 fn last_text_error(output: &str) -> Option<String> {
     fn after_time(line: &str) -> Option<&str> {
@@ -122,6 +128,17 @@ mod tests {
         ];
         for (version, log) in logs {
             assert!(failure(version, log, &BTreeMap::new()).unwrap().is_rate_limited, "{log}");
+        }
+    }
+
+    #[test]
+    fn a_record_is_left_only_between_its_creation_and_its_deletion() {
+        for (created, deleted) in [
+            ("acme: Preparing to solve DNS-01", "acme: Cleaning DNS-01 challenge"),
+            ("dns01: preparing to solve the challenge.", "dns01: cleaning DNS-01 challenge."),
+        ] {
+            let logs = ["", created, &format!("{created}\n{deleted}")];
+            assert_eq!(logs.map(|log| has_left_record(&format!("{log}\n{RATE_LIMIT_WAIT}"))), [false, true, false]);
         }
     }
 
