@@ -36,8 +36,9 @@ pub(crate) const KILLED: &str = "was ended by";
 
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// None = the rules could not be read; then why.
+    /// None if no rules could be read.
     pub ruleset: Option<Ruleset>,
+    /// Why all or some rules could not be read.
     pub unread: String,
     /// The server listens on this host.
     pub is_server_here: bool,
@@ -68,12 +69,7 @@ impl Facts {
 
 pub fn judge(facts: &Facts, uplinks: &[String], is_agent_here: bool) -> Vec<Finding> {
     let Some(ruleset) = &facts.ruleset else {
-        let why = if facts.unread.is_empty() { "were not read" } else { &facts.unread };
-        let fix = match why.contains(KILLED) {
-            true => "a newer nft has probably written the rules: run remuda doctor with that nft first on PATH",
-            false => "apt install nftables, then sudo remuda doctor",
-        };
-        return vec![SECTION.warn("firewall", format!("the firewall rules {why}"), fix)];
+        return vec![unread(if facts.unread.is_empty() { "were not read" } else { &facts.unread })];
     };
     let foreign = Ruleset {
         chains: ruleset.chains.iter().filter(|chain| !chain.table.starts_with(OUR_TABLES)).cloned().collect(),
@@ -82,12 +78,24 @@ pub fn judge(facts: &Facts, uplinks: &[String], is_agent_here: bool) -> Vec<Find
     let mut findings: Vec<Finding> =
         wants(uplink, facts).iter().filter_map(|want| troubled(want, &foreign, facts, is_agent_here)).collect();
     findings.extend(relay(&foreign, is_agent_here));
+    findings.extend((!facts.unread.is_empty()).then(|| unread(&facts.unread)));
     if findings.is_empty() {
         let count = foreign.chains.iter().filter(|chain| chain.base.is_some()).count();
         findings.push(SECTION.ok("firewall", format!("no rule in {count} other chains drops Remuda's traffic")));
     }
     findings.push(published::judge(&facts.bypassing_ports, &foreign, uplink));
     findings
+}
+
+fn unread(why: &str) -> Finding {
+    let fix = match why.contains(KILLED) {
+        true => {
+            "a newer nft has probably written these rules, which affects only this check: compare them with the \
+             firewall guide, or run remuda doctor with that nft first on PATH"
+        }
+        false => "apt install nftables, then sudo remuda doctor",
+    };
+    SECTION.warn("firewall", format!("the firewall rules {why}"), fix)
 }
 
 /// The output rule that keeps this host's programs from the relay address, if there is one.

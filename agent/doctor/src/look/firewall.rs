@@ -1,10 +1,11 @@
 //! Reads the rules with the programs that own them; both only list.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::firewall::{Chain, Facts, KILLED, Ruleset, legacy, nft, published, sources};
 
@@ -13,9 +14,8 @@ const LEGACY_TABLES: [(&str, &str, &str); 2] =
     [("ip", "/proc/net/ip_tables_names", "iptables-legacy"), ("ip6", "/proc/net/ip6_tables_names", "ip6tables-legacy")];
 
 pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, own_ip: Option<IpAddr>) -> Facts {
-    let read = run("nft", &["-j", "list", "ruleset"]).and_then(|text| nft::parse(&text));
-    let (mut ruleset, unread) = match read {
-        Ok(ruleset) => (Some(ruleset), String::new()),
+    let (mut ruleset, unread) = match filter_tables() {
+        Ok((ruleset, unread)) => (Some(ruleset), unread),
         Err(why) => (None, why),
     };
     if let Some(ruleset) = &mut ruleset {
@@ -41,6 +41,25 @@ pub(super) fn look(agent_dir: &Path, is_server_here: bool, assignment: &Value, o
         peers,
         own_ip,
     }
+}
+
+/// The tables that filter packets, and the end of a sentence about those that cannot be read.
+///
+/// nft up to 1.1.1 crashes on a set or map that a later version has created. Listing only the chains reads no set, and
+/// listing one table reads only the sets of that table.
+fn filter_tables() -> Result<(Ruleset, String), String> {
+    let list = |arguments: &[&str]| run("nft", arguments).and_then(|text| nft::parse(&text));
+    let bases = list(&["-j", "list", "chains"])?.chains.into_iter().filter(|chain| chain.base.is_some());
+    let (mut chains, mut unread) = (Vec::new(), Vec::new());
+    for (family, name) in bases.map(|chain| (chain.family, chain.table)).collect::<BTreeSet<_>>() {
+        // A table's name can be a keyword of the ordinary syntax.
+        let command = json!({"nftables": [{"list": {"table": {"family": family, "name": name}}}]});
+        match list(&["-j", &command.to_string()]) {
+            Ok(table) => chains.extend(table.chains),
+            Err(why) => unread.push(format!("in table {family} {name} {why}")),
+        }
+    }
+    Ok((Ruleset { chains }, unread.join(", and those ")))
 }
 
 /// The server's data directory contains that of its agent.

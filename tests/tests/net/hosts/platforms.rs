@@ -130,11 +130,19 @@ fn shares_the_ruleset_with_another_nft(site: &mut Site, containers: &[Container]
     assert!(site.sh("h2", "nft list ruleset")?.contains("masquerade"));
     let status = String::from_utf8(site.run("h1", "status")?.stdout)?;
     assert!(!status.contains("firewalld"), "{status}");
-    // The doctor has to read every table. A later update of Debian 12 may correct its nft.
-    if site.sh("h1", "ulimit -c 0; nft list ruleset").is_err() {
-        let found = site.firewall_findings()?;
-        assert!(found.len() == 1 && found[0]["message"].to_string().contains("SIGSEGV"), "{found:?}");
-    }
+    assert_eq!(site.firewall_findings()?.len(), 0, "a table that filters nothing is not read");
+
+    let base = "type filter hook input priority 0";
+    let tables = format!(
+        "table inet firewalld {{ chain zoned {{ {base}; }}; }}; table ip wall {{ chain closed {{ {base}; udp dport 8445 drop; }}; }}"
+    );
+    site.sh("h1", &format!("{nft} '{tables}'"))?;
+    let found = serde_json::to_string(&site.firewall_findings()?)?;
+    site.sh("h1", &format!("{nft} delete table ip wall"))?;
+    // A later update of Debian 12 may correct its nft.
+    let crashes = site.sh("h1", "ulimit -c 0; nft list table inet firewalld").is_err();
+    assert!(found.contains("firewall-gossip"), "{found}");
+    assert_eq!(found.contains("in table inet firewalld cannot be read"), crashes, "{found}");
     site.sh("h1", &format!("{nft} delete table inet firewalld")).map(drop)
 }
 
