@@ -94,8 +94,11 @@ fn listen(config: &HostConfig, neighbours: &[Neighbour]) {
 /// Returns nothing if the peer does not take part.
 async fn transfers(config: &HostConfig, peer: &Neighbour) -> Vec<Check> {
     let reply = async {
-        let ip = peer.underlay_ip.filter(|_| remuda_agent_dataplane::passes_tunnel_gso(&config.uplinks))?;
-        transfer::check(Path::Reply, config.underlay_ip, ip, &peer.name).await
+        match peer.underlay_ip {
+            _ if !remuda_agent_dataplane::passes_tunnel_gso(&config.uplinks) => None,
+            Some(ip) => transfer::check(Path::Reply, config.underlay_ip, ip, &peer.name).await,
+            None => Some(transfer::reply_over_ipv6(&peer.name)),
+        }
     };
     let (overlay, reply) =
         tokio::join!(transfer::check(Path::Overlay, config.overlay_ip, peer.overlay_ip, &peer.name), reply);

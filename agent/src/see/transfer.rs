@@ -28,6 +28,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 /// A peer first measures its tunnels, for up to six seconds.
 const LISTEN_TIME: Duration = Duration::from_secs(15);
+/// Makes the kernel segment tunnel packets in software.
+const OFFLOADS_OFF: &str = "ethtool -K INTERFACE tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off";
 /// Allows for four neighbours and several concurrent requests.
 const CONNECTIONS_MAX: usize = 32;
 
@@ -37,6 +39,27 @@ pub(super) enum Path {
     Overlay,
     /// Between the underlay addresses, with the offload state of a reply that an ingress host sends on to a client.
     Reply,
+}
+
+impl Path {
+    /// The name of the check, and the words that describe the path in its messages.
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Path::Overlay => ("transfer", ""),
+            Path::Reply => ("reply-transfer", " as a forwarded reply"),
+        }
+    }
+
+    fn unverified(self, peer: &str, why: &str) -> Check {
+        let (check, via) = self.names();
+        Check::new("fleet", check, CheckVerdict::Warn, format!("bulk traffic to {peer}{via} is not verified: {why}"))
+    }
+}
+
+/// The result for a peer that is reached over IPv6. The dataplane gives only IPv4 packets the state of [`Path::Reply`].
+pub(super) fn reply_over_ipv6(peer: &str) -> Check {
+    let warning = Path::Reply.unverified(peer, "the test needs IPv4 between the hosts");
+    warning.with_fix(format!("if downloads through this host's published ports are slow, run `{OFFLOADS_OFF}` on it"))
 }
 
 /// Echoes what `peers` send to this address of the host, for [`LISTEN_TIME`].
@@ -65,14 +88,11 @@ async fn echo(listener: TcpListener, peers: Vec<Ipv4Addr>) {
 
 /// Returns no result for the overlay if the peer does not take part, because it is older or was not asked.
 pub(super) async fn check(path: Path, own: Ipv4Addr, peer: Ipv4Addr, name: &str) -> Option<Check> {
-    let (check, via, place) = match path {
-        Path::Overlay => ("transfer", "", format!("on remuda0 on {name}")),
-        Path::Reply => ("reply-transfer", " as a forwarded reply", format!("from {own} to {peer}")),
-    };
+    let (check, via) = path.names();
+    let place = if path == Path::Overlay { format!("on remuda0 on {name}") } else { format!("from {own} to {peer}") };
     let result = |verdict, message: String| Check::new("fleet", check, verdict, message);
     let unverified = |why: &str| {
-        let warning = result(CheckVerdict::Warn, format!("bulk traffic to {name}{via} is not verified: {why}"));
-        warning.with_fix(format!("allow TCP port {PORT} {place}, and run the command again"))
+        path.unverified(name, why).with_fix(format!("allow TCP port {PORT} {place}, and run the command again"))
     };
     let mut stream = match connect(path, own, peer).await {
         Ok(stream) => stream,
@@ -100,10 +120,9 @@ pub(super) async fn check(path: Path, own: Ipv4Addr, peer: Ipv4Addr, name: &str)
     } else {
         return Some(unverified("the connection was closed"));
     };
-    Some(result(verdict, fault).with_fix(
-        "unless the network is that slow, a card's offload is faulty: on both hosts, try \
-         `ethtool -K INTERFACE tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`, and then `tx off`",
-    ))
+    Some(result(verdict, fault).with_fix(format!(
+        "unless the network is that slow, a card's offload is faulty: on both hosts, try `{OFFLOADS_OFF}`, and then `tx off`"
+    )))
 }
 
 async fn connect(path: Path, own: Ipv4Addr, peer: Ipv4Addr) -> io::Result<TcpStream> {

@@ -264,6 +264,31 @@ fn doctor_notices_a_card_that_loses_forwarded_replies() -> Result<()> {
 }
 
 #[test]
+fn doctor_warns_if_a_firewall_or_ipv6_prevents_the_reply_transfer() -> Result<()> {
+    for (test, h1, h2, server) in [
+        ("closed4", "192.168.1.2", "192.168.1.3", "192.168.1.2:8443"),
+        ("closed6", "2001:db8:1::2", "2001:db8:1::3", "[2001:db8:1::2]:8443"),
+    ] {
+        let mut site = Site::new(test, "h1 h2")?;
+        site.cable("h1 eth0", "h2 eth0")?;
+        let (prefix, gateway) = if h1.contains(':') { ("64 nodad", "2001:db8:1::1") } else { ("24", "192.168.1.1") };
+        for (host, ip) in [("h1", h1), ("h2", h2)] {
+            site.sh(host, &format!("ip addr add dev eth0 {ip}/{prefix}; ip route add default via {gateway}"))?;
+        }
+        let closed = "type filter hook input priority 0; iifname eth0 tcp dport 8449 drop";
+        for host in ["h1", "h2"] {
+            site.sh(host, &format!("nft 'table inet wall {{ chain closed {{ {closed}; }}; }}'"))?;
+        }
+        site.server(&format!("--advertise {h1}"))?;
+        without_btf(|| site.agent("h2", server, &format!("--advertise {h2}")))?;
+        let warns = |verdicts: Vec<String>| !verdicts.is_empty() && verdicts.iter().all(|verdict| verdict == "warn");
+        wait_for("the doctor warns", limit(), || Ok(warns(verdicts(&site, "reply-transfer")?).then_some(())))?;
+        site.leave()?;
+    }
+    Ok(())
+}
+
+#[test]
 #[ignore = "needs --full"]
 fn virtio_cards_accept_bulk_traffic_over_ipv6() -> Result<()> {
     let mut guests = Guests::start("virtio6", ["2001:db8:1::2", "2001:db8:1::3"])?;
