@@ -10,7 +10,7 @@ use std::path::Path;
 
 pub use remuda_agent_doctor::admin::{SOCKET, ask};
 use remuda_api::assignment::Assignment;
-use remuda_api::link::{CheckOutcome, CheckResult, PeerSeen};
+use remuda_api::link::{CheckOutcome, CheckResult, PeerSeen, SHUTDOWN_PROBLEM};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::OwnedWriteHalf;
@@ -148,6 +148,7 @@ async fn answer(line: &str, agent: &Agent) -> Value {
         }
         Some("leave") => leave(agent).await,
         Some("shutdown") => {
+            agent.parts.problems.set(SHUTDOWN_PROBLEM, "the host is shutting down and takes no new containers");
             let floating = agent.peers.floating().view.subscribe();
             let still_running = agent.shutdown.run(&agent.options.data_dir, agent.shown.clone(), floating).await;
             json!({ "still_running": still_running })

@@ -52,6 +52,8 @@ pub const SERVICE: &str = "remuda.v1.AgentLink";
 /// In [`HostFacts::features`]: an [`Update`] may have a field 30, which holds another update with the services and
 /// endpoints. That one is an LZ4 block after its length (32 bits, little-endian), and the agent merges the two.
 pub const PACKED_FEATURE: &str = "packed-updates";
+/// In [`Report::problems`], followed by a colon: the host is shutting down, so no container may be placed on it.
+pub const SHUTDOWN_PROBLEM: &str = "shutdown";
 /// Protocol version; one apart works in both orders.
 pub const PROTOCOL_VERSION: u32 = 1;
 /// How often an agent reports when nothing changes, milliseconds: four chances before suspect (2 s).

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use remuda_api::link::SHUTDOWN_PROBLEM;
 use remuda_api::placement::{Affinity, Beside, SERVICE_LABEL, STACK_LABEL};
 use remuda_api::resource::{Availability, HostState};
 use remuda_api::spec::{RuntimeKind, ServiceSpec};
@@ -95,6 +96,16 @@ pub fn host(node: &Node, state: HostState) -> Candidate {
     }
 }
 
+/// A host's state for placement. Like a suspect host, one that is shutting down keeps its containers and gets no new ones.
+pub(crate) fn host_state(state: &State, node_id: u32) -> HostState {
+    let mut problems = state.live.get(&node_id).into_iter().flat_map(|live| &live.problems);
+    let is_shutting_down = problems.any(|problem| problem.split(':').next() == Some(SHUTDOWN_PROBLEM));
+    match state.host_state(node_id) {
+        HostState::Ready if is_shutting_down => HostState::Suspect,
+        other => other,
+    }
+}
+
 /// The IDs of the hosts in `nodes` on which a global service belongs, whatever their state and free resources.
 pub fn eligible_hosts<'a>(state: &State, service: &Service, nodes: impl Iterator<Item = &'a Node>) -> Vec<u32> {
     let claim = Claim::default();
@@ -114,7 +125,7 @@ pub fn empty_hosts(state: &State) -> BTreeMap<u32, Candidate> {
         images: images(node.id),
         has_tunnel_fault: state.has_tunnel_fault(node.id),
         is_disk_full: state.is_disk_full(node.id),
-        ..host(node, state.host_state(node.id))
+        ..host(node, host_state(state, node.id))
     };
     state.nodes.values().map(|node| (node.id, empty(node))).collect()
 }

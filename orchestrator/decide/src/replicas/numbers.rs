@@ -93,7 +93,7 @@ fn holding_hosts<'a>(state: &'a State, service: &Service) -> impl Iterator<Item 
 /// Hosts that a global service belongs on and is not on.
 fn hosts_without(state: &State, service: &Service) -> Vec<u32> {
     let present: BTreeSet<u32> = holding_hosts(state, service).map(|c| c.pinned_node.max(c.node_id)).collect();
-    let ready = state.nodes.values().filter(|node| state.host_state(node.id) == HostState::Ready);
+    let ready = state.nodes.values().filter(|node| place::host_state(state, node.id) == HostState::Ready);
     place::eligible_hosts(state, service, ready.filter(|node| !present.contains(&node.id)).map(Arc::as_ref))
 }
 

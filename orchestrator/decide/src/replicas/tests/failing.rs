@@ -192,6 +192,20 @@ fn a_host_with_a_full_disk_keeps_its_containers_and_gets_no_new_ones_until_it_ha
 }
 
 #[test]
+fn a_host_that_shuts_down_gets_no_new_containers_until_its_next_agent_reports() {
+    let mut state = three_hosts(service(3, 0, None));
+    settle(&mut state);
+    let problems = vec![format!("{}: the host is shutting down", remuda_api::link::SHUTDOWN_PROBLEM)];
+    report::apply(&mut state, 2, &Report { problems, ..Report::default() }, 0);
+    declare_service(&mut state, "more", service(4, 0, None));
+    declare_service(&mut state, "each", ServiceSpec { mode: ServiceMode::Global, ..service(0, 0, None) });
+    step(&mut state);
+    assert_eq!([0, 2].map(|id| on_host(&state, id).len()), [0, 1], "none is pending, and none is added to the host");
+    settle(&mut state);
+    assert_eq!((on_host(&state, 2).len(), serving(&state)), (2, 10));
+}
+
+#[test]
 fn an_update_replaces_containers_although_every_disk_is_full() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         let mut state = three_hosts(service(3, 0, None));
