@@ -15,6 +15,7 @@ mod steps;
 mod units;
 mod withdraw;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ use tokio::task::JoinSet;
 
 use crate::desired::Desired;
 use crate::kernel::Watch;
+use crate::observed::Unit;
 use crate::permits;
 use crate::plan::{Differences, History};
 use crate::shutdown::Phase;
@@ -73,6 +75,8 @@ pub struct Reconciler {
     /// Who ends us should this loop hang.
     watchdog: Watchdog,
     pub(crate) shutdown: watch::Sender<Phase>,
+    /// The containers that have got their stop signal during the shutdown.
+    signalled: BTreeSet<String>,
     pub(crate) unconfigured_proxies: crate::ingress::Unconfigured,
 }
 
@@ -150,6 +154,7 @@ impl Reconciler {
                 began,
                 watchdog,
                 shutdown: watch::Sender::new(Phase::Running),
+                signalled: BTreeSet::new(),
                 unconfigured_proxies: watch::Sender::default(),
             },
             see,
@@ -272,6 +277,12 @@ impl Reconciler {
     fn effective(&self, assigned: &Arc<Desired>) -> (Arc<Desired>, Option<u64>) {
         let (permitted, expires_in_ms) = permits::permitted(self.parts.permits.as_ref(), assigned);
         (self.shutdown.borrow().apply(permitted), expires_in_ms)
+    }
+
+    /// See [`Phase::completed`].
+    fn completed_in_shutdown(&self, units: &BTreeMap<String, Unit>) -> BTreeSet<String> {
+        let Some(assigned) = &self.current.desired else { return BTreeSet::new() };
+        self.shutdown.borrow().completed(assigned, units, &self.signalled)
     }
 
     /// Goes by the newest assignment if it is good; else by the last good one, and says why.

@@ -1,7 +1,7 @@
 //! The graceful shutdown of the host: it leaves the load balancers, and then drains and stops its containers.
 //!
-//! The phase is kept only in memory, so the next agent starts the containers again. The server needs no message for this:
-//! it takes a container out of service when its host reports it as draining.
+//! The phase is kept only in memory, so the next agent starts the containers again. The server takes a container out of
+//! service when its host reports it as draining.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -57,19 +57,14 @@ impl Phase {
 
     /// Adjusts the statuses of the containers that the server still wants to run. [`crate::permits::explain`] has
     /// already set the stopped ones to "pending".
-    pub(crate) fn explain(
-        self,
-        containers: &mut [ContainerStatus],
-        assigned: &Desired,
-        units: &BTreeMap<String, Unit>,
-    ) {
+    pub(crate) fn explain(self, containers: &mut [ContainerStatus], assigned: &Desired, completed: &BTreeSet<String>) {
         if self == Phase::Running {
             return;
         }
         for status in containers {
             let Some(unit) = assigned.units.get(&status.name).filter(|unit| !unit.stop) else { continue };
             match status.state.as_str() {
-                "pending" if units.get(&status.name).is_some_and(|observed| has_completed(unit, observed)) => {
+                "pending" if completed.contains(&status.name) => {
                     (status.state, status.reason) = ("complete".into(), String::new());
                     continue;
                 }
@@ -81,13 +76,25 @@ impl Phase {
             status.reason = REASON.into();
         }
     }
-}
 
-/// Whether a job has ended by itself, so that the server must not run it again. The Docker runtime reports a container
-/// that the shutdown has stopped as failed. The process runtime cannot tell the two apart.
-fn has_completed(wanted: &DesiredUnit, unit: &Unit) -> bool {
-    let is_clean_exit = matches!(unit.state, UnitState::Exited { code: 0, .. }) && wanted.spec.runtime != "process";
-    is_clean_exit && wanted.is_made_as_wanted(unit) && !comes_back(wanted.restart, 0)
+    /// The jobs that this phase would stop, but that have ended by themselves and must not run again. Most programs also
+    /// exit with 0 on their stop signal, so those in `signalled` do not count.
+    pub(crate) fn completed(
+        self,
+        assigned: &Desired,
+        units: &BTreeMap<String, Unit>,
+        signalled: &BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        let has_completed = |unit: &&Unit| {
+            let is_job = |wanted: &DesiredUnit| {
+                self.stops(wanted) && !wanted.stop && wanted.is_made_as_wanted(unit) && !comes_back(wanted.restart, 0)
+            };
+            matches!(unit.state, UnitState::Exited { code: 0, .. })
+                && !signalled.contains(&unit.name)
+                && assigned.units.get(&unit.name).is_some_and(is_job)
+        };
+        units.values().filter(has_completed).map(|unit| unit.name.clone()).collect()
+    }
 }
 
 /// Advances the phase, which the reconcile loop and the election of floating addresses follow.
@@ -191,20 +198,22 @@ mod tests {
 
     #[test]
     fn a_job_that_ends_by_itself_during_the_shutdown_is_complete() {
-        let state_of = |restart, state| {
+        let state_of = |restart, state, signalled: Option<String>| {
             let mut assigned = crate::desired::desired(&two_hosts(), &[]).unwrap();
             let unit = assigned.units.get_mut("shop-web-1").unwrap();
-            (unit.restart, unit.spec.runtime) = (restart, "docker".into());
+            unit.restart = restart;
             let units = web_1(state, unit.spec.spec_revision);
             let stopping = Phase::Stopping.apply(Arc::new(assigned.clone()));
             let mut containers = statuses(&stopping, &units, &BTreeMap::new(), &Default::default());
             crate::permits::explain(&mut containers, &assigned, &stopping);
-            Phase::Stopping.explain(&mut containers, &assigned, &units);
+            let completed = Phase::Stopping.completed(&assigned, &units, &signalled.into_iter().collect());
+            Phase::Stopping.explain(&mut containers, &assigned, &completed);
             containers.into_iter().find(|status| status.name == "shop-web-1").unwrap().state
         };
         let exited = || UnitState::Exited { code: 0, reason: String::new(), lines: Vec::new() };
-        assert_eq!(state_of(Restart::OnFailure, exited()), "complete");
-        assert_eq!(state_of(Restart::Always, exited()), "stopped");
-        assert_eq!(state_of(Restart::OnFailure, UnitState::Failed { reason: "interrupted".into() }), "stopped");
+        assert_eq!(state_of(Restart::OnFailure, exited(), None), "complete");
+        assert_eq!(state_of(Restart::OnFailure, exited(), Some("shop-web-1".into())), "stopped");
+        assert_eq!(state_of(Restart::Always, exited(), None), "stopped");
+        assert_eq!(state_of(Restart::OnFailure, UnitState::Failed { reason: "interrupted".into() }, None), "stopped");
     }
 }

@@ -54,7 +54,8 @@ impl Outcomes {
         self.0.is_empty()
     }
 
-    /// Puts each outcome into `units` if its container is gone or is being removed by someone else.
+    /// Puts each outcome into `units` if its container is gone or is being removed by someone else, or if the runtime
+    /// has lost its exit in a reboot.
     ///
     /// A container whose restart depends on its exit code has no outcome until the runtime has reported that code.
     pub fn restore(&self, desired: &BTreeMap<String, DesiredUnit>, units: &mut BTreeMap<String, Unit>) {
@@ -71,7 +72,10 @@ impl Outcomes {
             };
             let is_gone = units.get(name).is_none_or(|unit| {
                 let is_being_removed = outcome.exit.is_some() && matches!(unit.state, UnitState::Stopping { .. });
-                wanted.is_made_as_wanted(unit) && (unit.started_ms == 0 || is_being_removed)
+                let has_lost_exit = outcome.exit.is_some()
+                    && unit.started_ms == outcome.started_ms
+                    && matches!(unit.state, UnitState::Failed { .. });
+                wanted.is_made_as_wanted(unit) && (unit.started_ms == 0 || is_being_removed || has_lost_exit)
             });
             if is_gone {
                 units.insert(name.clone(), outcome.unit(name));
@@ -217,6 +221,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_recorded_exit_outweighs_an_interruption_of_the_same_run() {
+        let interrupted = || web_1(UnitState::Failed { reason: "interrupted".into() }, 1);
+        let (job, mut outcomes) = (with_policy("on-failure", None), Outcomes::default());
+        assert_eq!(round(&mut outcomes, &job, interrupted()).1, "failed");
+        round(&mut outcomes, &job, exited(0));
+        assert_eq!(round(&mut outcomes, &job, interrupted()), (false, "complete".into()));
     }
 
     #[test]

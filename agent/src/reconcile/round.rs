@@ -1,5 +1,6 @@
 //! One round: observe, plan, do. First what says where packets and names lead (`steps`), then what takes long (`units`).
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -15,6 +16,7 @@ use crate::health::rota::join;
 use crate::kernel::inbound_flows;
 use crate::observed::{Observed, Unit, UnitState};
 use crate::plan::{Plan, drains, plan_by};
+use crate::shutdown::Phase;
 
 /// How a round ended.
 pub(super) enum Round {
@@ -56,6 +58,10 @@ impl Reconciler {
         due.retain(|action| self.failures.is_due(action, at_ms) && !blocked.contains(action));
         let of_units = due.split_off(due.iter().rposition(|action| action.unit().is_none()).map_or(0, |last| last + 1));
         self.forward(&due, &unlisted).await;
+        if *self.shutdown.borrow() != Phase::Running {
+            let stops = of_units.iter().filter(|action| matches!(action, Action::StopUnit { .. }));
+            self.signalled.extend(stops.filter_map(Action::unit).map(str::to_owned));
+        }
         self.tend_units(&of_units, &whole).await;
         self.current.progress.round_made();
         Ok(Round::Again)
@@ -97,7 +103,12 @@ impl Reconciler {
         let mut observed = self.observe(look, whole, units, &unlisted).await?;
         let at_ms = now_ms();
         self.history.note(&whole.units, &observed.units, at_ms);
-        self.ended.record(whole, &observed.units, &self.history, &self.parts.problems);
+        // A container that has to stop gets no outcome, but a job that was faster than the shutdown needs one.
+        let mut wanted = Cow::Borrowed(whole);
+        for name in self.completed_in_shutdown(&observed.units) {
+            wanted.to_mut().units.entry(name).and_modify(|unit| unit.stop = false);
+        }
+        self.ended.record(&wanted, &observed.units, &self.history, &self.parts.problems);
         self.history.note_drains(&whole.units, &observed.units, self.began.elapsed().as_millis() as u64);
         if look != Look::Forwarding {
             self.find_plugged(whole, &mut observed.units, at_ms);

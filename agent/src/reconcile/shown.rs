@@ -31,7 +31,8 @@ impl Reconciler {
         let mut containers = statuses(desired, &observed.units, &self.failures.by_unit(), &self.history);
         self.disconnected.explain(&mut containers);
         permits::explain(&mut containers, told, desired);
-        self.shutdown.borrow().explain(&mut containers, told, &observed.units);
+        let completed = self.completed_in_shutdown(&observed.units);
+        self.shutdown.borrow().explain(&mut containers, told, &completed);
         let shown = Shown {
             generation: self.generation(),
             is_applied: self.current.progress.is_applied,

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use remuda_lab::{image, process, wait_for};
 use remuda_tests::crowd::{Crowd, PUBLISHED};
 use remuda_tests::probe::{Connects, Tally};
+use remuda_tests::stack::Fleet;
 use serde_json::json;
 
 use super::{BACKEND, LIMIT};
@@ -46,8 +47,8 @@ fn floating_address(crowd: &Crowd) -> (String, String) {
 }
 
 /// Ends the agent and all containers of a host, and starts the agent again.
-fn boot(crowd: &mut Crowd, host: &str) -> Result<()> {
-    let lab = &mut crowd.fleet.lab;
+fn boot(fleet: &mut Fleet, host: &str) -> Result<()> {
+    let lab = &mut fleet.lab;
     lab.kill(host)?;
     let data_dir = lab.host(host)?.data_dir.clone();
     let is_holder = |pid: &u32| matches!(&process::argv(*pid)[..], [_, hold, _, spec] if hold == "hold" && std::path::Path::new(spec).starts_with(&data_dir));
@@ -99,8 +100,8 @@ fn a_shutdown_loses_no_request_and_hosts_that_boot_without_a_server_serve() -> R
 
     crowd.fleet.lab.kill("server")?;
     cut.heal()?;
-    boot(&mut crowd, &graceful)?;
-    boot(&mut crowd, other)?;
+    boot(&mut crowd.fleet, &graceful)?;
+    boot(&mut crowd.fleet, other)?;
     wait_for("the proxy runs without routes", LIMIT, || {
         let status = crowd.fleet.lab.ask(other, "status")?;
         let mut containers = status["containers"].as_array().into_iter().flatten();
@@ -115,5 +116,50 @@ fn a_shutdown_loses_no_request_and_hosts_that_boot_without_a_server_serve() -> R
     crowd.fleet.wait("every container runs", |all| all.iter().all(|one| one["state"] == "running").then_some(()))?;
     wait_until_clean(|| lines(at_other, 8082));
     super::end(crowd);
+    Ok(())
+}
+
+#[test]
+fn a_host_that_shuts_down_gets_no_new_containers() -> Result<()> {
+    let fleet = Fleet::up("f-closing", 2)?;
+    fleet.lab.ask("h2", "shutdown")?;
+    let is_reported = || Ok(String::from_utf8(fleet.lab.remuda(&["status"])?.stdout)?.find("is shutting down"));
+    wait_for("the server knows of the shutdown", LIMIT, is_reported)?;
+    fleet.deploy("late", "services: {idle: {command: [sleep, '86400'], deploy: {replicas: 2}}}")?;
+    let containers = fleet.containers()?;
+    assert!(containers.len() == 2 && containers.iter().all(|one| one["host"] == "h1"), "{containers:?}");
+    Ok(())
+}
+
+/// The TTL keeps `job` draining while `cut` gets its stop signal, which ends the job's work. Both exit with 0.
+#[test]
+fn a_job_that_ends_during_a_shutdown_without_a_server_does_not_run_again() -> Result<()> {
+    let mut fleet = Fleet::up("f-last-job", 2)?;
+    let dir = fleet.lab.dir().display().to_string();
+    let common = "restart: on-failure, deploy: {placement: {constraints: [node.hostname == h2]}}";
+    let job = format!("echo run >> {dir}/job; until [ -e {dir}/signalled ]; do sleep 0.1; done");
+    let cut =
+        format!("trap \"touch {dir}/signalled; exit 0\" TERM; echo run >> {dir}/cut; while :; do sleep 0.1; done");
+    let services = format!(
+        "services:
+  job: {{command: [sh, -c, '{job}'], x-remuda: {{dns: {{ttl: 9}}}}, {common}}}
+  cut: {{command: [sh, -c, '{cut}'], {common}}}
+"
+    );
+    fleet.deploy("last", &services)?;
+    let runs = |name: &str| std::fs::read_to_string(format!("{dir}/{name}")).unwrap_or_default().lines().count();
+    wait_for("both programs run", LIMIT, || Ok(([runs("job"), runs("cut")] == [1, 1]).then_some(())))?;
+
+    fleet.lab.kill("server")?;
+    assert_eq!(fleet.lab.ask("h2", "shutdown")?, json!({"still_running": []}));
+    boot(&mut fleet, "h2")?;
+    wait_for("the job is complete, and the other container runs again", LIMIT, || {
+        let status = fleet.lab.ask("h2", "status")?;
+        let mut containers = status["containers"].as_array().into_iter().flatten();
+        let is_complete = containers.any(|one| one["name"] == "last-job-1" && one["state"] == "complete");
+        ensure!(is_complete && runs("cut") == 2, "{status}");
+        Ok(Some(()))
+    })?;
+    assert_eq!(runs("job"), 1);
     Ok(())
 }
