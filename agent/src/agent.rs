@@ -21,7 +21,7 @@ use crate::ingress::upgrade;
 use crate::kernel::{Kernel, KernelOptions, running_abi};
 use crate::link::{self, Identity};
 use crate::names::Names;
-use crate::options::{AgentOptions, AssignmentSource};
+use crate::options::{AgentOptions, AssignmentSource, ExtraOptions};
 use crate::peers::Peers;
 use crate::permits::Permits;
 use crate::problems::Problems;
@@ -46,6 +46,11 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// Errors say what stands in the way and what to do; nothing is left behind then. The failure of a task is an error too.
 /// If this future cannot return it within a second, because its thread is blocked, the process exits with status 1.
 pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
+    run_with_extra(options, ExtraOptions::default()).await
+}
+
+/// The same as [`run`] with further options.
+pub async fn run_with_extra(options: AgentOptions, extra: ExtraOptions) -> anyhow::Result<()> {
     preflight::machine()?;
     let network = facts::network(&options).map_err(anyhow::Error::msg)?;
     let uplinks = network.uplinks.clone();
@@ -69,7 +74,7 @@ pub async fn run(options: AgentOptions) -> anyhow::Result<()> {
             }
             AssignmentSource::Kubernetes(cluster) => {
                 let kubernetes::Source { assignments, feedback, client, follower } =
-                    kubernetes::prepare(&host, cluster, problems.clone())?;
+                    kubernetes::prepare(&host, cluster, extra, problems.clone())?;
                 tasks::start_source(runner, follower, Some(client));
                 kubernetes::await_assignment(&host.options, assignments.clone(), problems.clone()).await?;
                 serve(runner, &host, network, assignments, (None, Some(feedback)), (problems, freshness)).await?;

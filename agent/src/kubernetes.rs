@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::desired::{desired, desired_after};
 use crate::facts::{Host, Network};
-use crate::options::{AgentOptions, KubernetesOptions};
+use crate::options::{AgentOptions, ExtraOptions, KubernetesOptions};
 use crate::problems::Problems;
 use crate::runner::remove;
 use crate::source::stored::{self, Store};
@@ -57,7 +57,12 @@ pub(crate) struct Source {
 }
 
 /// Marks the data directory as a node's, and reads the stored assignment.
-pub(crate) fn prepare(host: &Host, cluster: &KubernetesOptions, problems: Problems) -> anyhow::Result<Source> {
+pub(crate) fn prepare(
+    host: &Host,
+    cluster: &KubernetesOptions,
+    extra: ExtraOptions,
+    problems: Problems,
+) -> anyhow::Result<Source> {
     let data_dir = &host.options.data_dir;
     if data_dir.join("agent.node").exists() {
         bail!("{} belongs to a host of a Remuda fleet: run `remuda leave` first", data_dir.display());
@@ -86,7 +91,7 @@ pub(crate) fn prepare(host: &Host, cluster: &KubernetesOptions, problems: Proble
     };
     // With room for one update, the source merges the changes that arrive while the agent is busy.
     let (updates, received) = mpsc::channel(1);
-    let client = remuda_agent_kubernetes::run(source_options(host, cluster), node, updates).boxed();
+    let client = remuda_agent_kubernetes::run_with_extra(source_options(host, cluster), extra, node, updates).boxed();
     let follower = Follower { store, latest, sender, uplinks: host.uplinks.names.clone(), problems };
     Ok(Source { assignments, feedback, client, follower: follower.run(received).boxed() })
 }
@@ -120,7 +125,6 @@ fn source_options(host: &Host, cluster: &KubernetesOptions) -> Options {
         endpoint_mtu: tunnel_mtu.saturating_sub(OVERHEAD_BYTES),
         tunnel_port: host.options.tunnel_port.unwrap_or(TUNNEL_PORT),
         wireguard: cluster.wireguard,
-        is_encryption_optional: cluster.is_encryption_optional,
         routed_clients: cluster.routed_clients.clone(),
         is_published_by_identity: cluster.is_published_by_identity,
         is_dns_restricted: cluster.is_dns_restricted,

@@ -42,7 +42,7 @@ mod tasks;
 pub mod telemetry;
 mod upkeep;
 
-pub use agent::{enroll, enroll_with_warnings, run};
+pub use agent::{enroll, enroll_with_warnings, run, run_with_extra};
 pub use ingress::run_proxy;
 pub use names::keeper;
 pub use options::{AgentOptions, AssignmentSource, FlowRates, Xdp};

@@ -12,5 +12,5 @@ mod source;
 pub mod translate;
 
 pub use options::Options;
-pub use source::{Host, run, run_with};
+pub use source::{Host, run, run_with, run_with_extra};
 pub use translate::Update;

@@ -35,8 +35,6 @@ pub struct Options {
     pub endpoint_mtu: u32,
     pub tunnel_port: u16,
     pub wireguard: bool,
-    /// With `wireguard`: clear text is accepted, and is sent until every node has a key.
-    pub is_encryption_optional: bool,
     /// The clients that may route to pods and cluster IPs through any node.
     pub routed_clients: Vec<Ipv4Network>,
     /// See [`remuda_api::policy::PublishedPolicy::Identity`].
@@ -73,7 +71,6 @@ impl Default for Options {
             endpoint_mtu: 1450,
             tunnel_port: 4789,
             wireguard: false,
-            is_encryption_optional: false,
             routed_clients: Vec::new(),
             is_published_by_identity: false,
             is_dns_restricted: false,

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use remuda_agent_model::options::ExtraOptions;
 use remuda_api::assignment::floating::Announcement;
 use remuda_api::encryption::HostReport;
 use remuda_sys::problems::Problems;
@@ -14,7 +15,7 @@ use crate::client::{self, NodePatch};
 use crate::health::HealthServer;
 use crate::objects::Kind;
 use crate::options::Options;
-use crate::translate::{KEY_EPOCH, StatusWrite, Translator, Update, Warning, digest};
+use crate::translate::{StatusWrite, Translator, Update, Warning, digest};
 
 const NODE_PROBLEM: &str = "Kubernetes node";
 /// The changes that can wait while an update is applied. They become one delta. If it is full, the watches pause.
@@ -45,13 +46,33 @@ pub struct Host {
 ///
 /// It fails if the options or credentials are invalid. An API server that cannot be reached is only a problem.
 pub async fn run(options: Options, host: Host, updates: mpsc::Sender<Update>) -> anyhow::Result<()> {
-    run_with(client::configure().await?, options, host, updates).await
+    run_with_extra(options, ExtraOptions::default(), host, updates).await
+}
+
+/// The same as [`run`] with further options.
+pub async fn run_with_extra(
+    options: Options,
+    extra: ExtraOptions,
+    host: Host,
+    updates: mpsc::Sender<Update>,
+) -> anyhow::Result<()> {
+    follow(client::configure().await?, options, extra, host, updates).await
 }
 
 /// The same as [`run`] with the given credentials.
 pub async fn run_with(
     config: kube::Config,
     options: Options,
+    host: Host,
+    updates: mpsc::Sender<Update>,
+) -> anyhow::Result<()> {
+    follow(config, options, ExtraOptions::default(), host, updates).await
+}
+
+async fn follow(
+    config: kube::Config,
+    options: Options,
+    extra: ExtraOptions,
     host: Host,
     updates: mpsc::Sender<Update>,
 ) -> anyhow::Result<()> {
@@ -72,7 +93,7 @@ pub async fn run_with(
     tasks.spawn(client::patch_node(client, options.node_name.clone(), patches, is_ready.clone(), problems.clone()));
     let (has_wireguard, node_name) = (options.wireguard, options.node_name.clone());
     let mut health = HealthServer::new(options.health_address, is_ready, problems.clone());
-    let mut translator = Translator::new(options, &backends);
+    let mut translator = Translator::new(options, &backends).with_extra(extra);
     drop(backends);
     let (mut batch, began) = (Vec::new(), Instant::now());
     loop {
@@ -105,7 +126,7 @@ pub async fn run_with(
             Some(problem) => problems.set(NODE_PROBLEM, problem),
             None => problems.clear(NODE_PROBLEM),
         }
-        let key = unpublished_key(encryption.borrow().as_ref(), &translator);
+        let key = translator.unpublished_key(encryption.borrow().as_ref());
         let mut patches = Vec::from_iter(key.map(NodePatch::WireguardKey));
         patches.extend(translator.has_outdated_condition().then_some(NodePatch::NetworkAvailable));
         patches.extend(translator.unpublished_routing().map(NodePatch::RoutesNatively));
@@ -124,15 +145,4 @@ fn delayed_write(translator: &Translator, node_name: &str) -> Option<(StatusWrit
 fn warn(warning: Warning, events: &mpsc::Sender<Warning>) {
     tracing::warn!("{} {}: {}", warning.kind.name(), warning.key, warning.message);
     let _ = events.try_send(warning);
-}
-
-/// The key that this node's Node lacks. It is empty if the node does not encrypt, so that nodes in transition send clear text.
-fn unpublished_key(report: Option<&HostReport>, translator: &Translator) -> Option<String> {
-    let (options, mut key) = (translator.options(), "");
-    if options.wireguard {
-        // Nodes in transition start to encrypt when all have a key, so it must work.
-        let report = report.filter(|report| !options.is_encryption_optional || report.error.is_empty())?;
-        key = &report.keys.iter().find(|key| key.epoch == KEY_EPOCH)?.key;
-    }
-    (translator.published_key()? != key).then(|| key.to_owned())
 }

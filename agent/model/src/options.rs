@@ -77,8 +77,6 @@ pub struct KubernetesOptions {
     pub cluster_domain: String,
     pub cluster_dns: Ipv4Addr,
     pub wireguard: bool,
-    /// With `wireguard`: clear text is accepted, and is sent until every node has a key.
-    pub is_encryption_optional: bool,
     /// See [`remuda_api::assignment::Environment::routed_clients`].
     pub routed_clients: Vec<Ipv4Network>,
     /// See [`remuda_api::policy::PublishedPolicy::Identity`].
@@ -99,6 +97,14 @@ pub struct KubernetesOptions {
     pub balancer_pool: Vec<std::ops::RangeInclusive<Ipv4Addr>>,
     /// The `loadBalancerClass` of the Services that use the pool. Empty = those without a class.
     pub balancer_class: String,
+}
+
+/// Further options of an agent. Unlike [`AgentOptions`], this struct can gain fields without breaking callers.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExtraOptions {
+    /// With [`KubernetesOptions::wireguard`]: clear text is accepted, and is sent until every node has a key.
+    pub is_encryption_optional: bool,
 }
 
 /// How many flows may begin per second and core, where each needs an entry in a table that all share; 0 = no limit.

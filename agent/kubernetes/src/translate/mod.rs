@@ -11,13 +11,13 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use remuda_agent_model::desired::WIRE_VERSION;
+use remuda_agent_model::options::ExtraOptions;
 use remuda_api::assignment::floating::Announcement;
 use remuda_api::assignment::{Assignment, Delta, Environment, Fleet};
-use remuda_api::encryption::Plan;
+use remuda_api::encryption::{HostReport, Plan};
 
 pub(crate) use self::common::ids::digest;
-pub(crate) use self::common::nodes::KEY_EPOCH;
-use self::common::nodes::Nodes;
+use self::common::nodes::{KEY_EPOCH, Nodes};
 use self::common::output::Output;
 pub use self::common::output::{HealthCheck, Reason, Translation, Update, Warning};
 pub use self::common::store::Change;
@@ -38,6 +38,7 @@ const API_SLICE: &str = "default/kubernetes";
 /// Holds the objects of a cluster and derives the assignment of one node from them.
 pub struct Translator {
     options: Options,
+    extra: ExtraOptions,
     store: Store,
     dirty: Dirty,
     nodes: Nodes,
@@ -64,10 +65,16 @@ impl Translator {
             balancers: Balancers::default(),
             policies: Policies::new(options.is_dns_restricted),
             options,
+            extra: ExtraOptions::default(),
             environment: Environment::default(),
             generation: 0,
             node_id: 0,
         }
+    }
+
+    /// Sets further options. Call it before the first translation.
+    pub fn with_extra(self, extra: ExtraOptions) -> Translator {
+        Translator { extra, ..self }
     }
 
     pub fn apply(&mut self, change: Change) {
@@ -94,10 +101,6 @@ impl Translator {
     /// The next change to the status of a LoadBalancer Service, as of the last translation.
     pub fn status_write(&self) -> Option<&StatusWrite> {
         self.balancers.next_write.as_ref().filter(|_| !self.store.is_listing(Kind::Service))
-    }
-
-    pub(crate) fn options(&self) -> &Options {
-        &self.options
     }
 
     pub(crate) fn node_count(&self) -> usize {
@@ -134,10 +137,16 @@ impl Translator {
         ready.filter_map(|endpoint| Some(SocketAddr::new(endpoint.ip, port?))).collect()
     }
 
-    /// The WireGuard key in the annotation of this node's object.
-    pub(crate) fn published_key(&self) -> Option<&str> {
-        let node = self.store.nodes.get(self.options.node_name.as_str())?;
-        Some(&node.wireguard_key)
+    /// This node's WireGuard key, if the annotation of its object differs from that. It is empty if the node does not
+    /// encrypt, so that nodes in transition send clear text.
+    pub(crate) fn unpublished_key(&self, report: Option<&HostReport>) -> Option<String> {
+        let (node, mut key) = (self.store.nodes.get(self.options.node_name.as_str())?, "");
+        if self.options.wireguard {
+            // Nodes in transition start to encrypt when all have a key, so it must work.
+            let report = report.filter(|report| !self.extra.is_encryption_optional || report.error.is_empty())?;
+            key = &report.keys.iter().find(|key| key.epoch == KEY_EPOCH)?.key;
+        }
+        (*node.wireguard_key != *key).then(|| key.to_owned())
     }
 
     /// Translates the changes since the last call. There is no result until every kind has been listed completely.
@@ -147,7 +156,7 @@ impl Translator {
         }
         let mut output = Output::default();
         let has_nodes = std::mem::take(&mut self.dirty.has_nodes);
-        let fleet_before = has_nodes.then(|| fleet(&self.options, &self.nodes));
+        let fleet_before = has_nodes.then(|| fleet(&self.options, &self.extra, &self.nodes));
         let has_moved = has_nodes && self.nodes.read(&self.store, &self.options, &mut output);
         if self.nodes.topology.own_id == 0 {
             return Translation { warnings: output.warnings, ..Translation::default() };
@@ -156,7 +165,7 @@ impl Translator {
         self.node_id = self.nodes.topology.own_id;
         let prefix = self.nodes.topology.prefix;
         if output.is_full || has_nodes {
-            let current = fleet(&self.options, &self.nodes);
+            let current = fleet(&self.options, &self.extra, &self.nodes);
             output.delta.fleet = (output.is_full || fleet_before.as_ref() != Some(&current)).then_some(current);
         }
         if has_nodes {
@@ -235,8 +244,8 @@ impl Translator {
     }
 }
 
-fn fleet(options: &Options, nodes: &Nodes) -> Fleet {
-    let (topology, is_required) = (&nodes.topology, !options.is_encryption_optional);
+fn fleet(options: &Options, extra: &ExtraOptions, nodes: &Nodes) -> Fleet {
+    let (topology, is_required) = (&nodes.topology, !extra.is_encryption_optional);
     let send_epoch = if is_required || !nodes.lacks_key { KEY_EPOCH } else { 0 };
     let plan = Plan { epochs: vec![KEY_EPOCH], send_epoch, is_required };
     Fleet {

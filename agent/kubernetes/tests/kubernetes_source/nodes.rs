@@ -108,7 +108,11 @@ fn a_node_in_transition_encrypts_while_all_nodes_have_keys_and_accepts_clear_tex
         let key = format!("{number:02x}").repeat(32);
         with(node(number), json!({ "metadata": { "annotations": { "remuda.io/wireguard-key": key } } }))
     };
-    let mut cluster = Cluster::with(Options { wireguard: true, is_encryption_optional: true, ..options("n1") });
+    let mut extra = remuda_agent_model::options::ExtraOptions::default();
+    extra.is_encryption_optional = true;
+    let mut cluster = Cluster::unlisted(Options { wireguard: true, ..options("n1") }, &[]);
+    cluster.translator = cluster.translator.with_extra(extra);
+    cluster.list(base());
     let down = with(node(4), json!({ "status": { "conditions": [{ "type": "Ready", "status": "False" }] } }));
     let plans = [vec![keyed(1), keyed(2)], vec![keyed(3), down], vec![node(2)]].map(|nodes| {
         cluster.put(nodes);

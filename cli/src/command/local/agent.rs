@@ -181,7 +181,7 @@ pub fn run(args: Args) -> Outcome {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().cannot("start")?;
     let ended = match args.hollow {
         Some(count) => runtime.block_on(hollow::run(options, count, first_hollow_ip(args.service.host.advertise)?)),
-        None => runtime.block_on(remuda_agent::run(options)),
+        None => runtime.block_on(remuda_agent::run_with_extra(options, args.cluster.extra_options())),
     };
     runtime.shutdown_background();
     ended.map(|()| ExitCode::SUCCESS).map_err(|error| Failure::multiline(&format!("{error:#}")))

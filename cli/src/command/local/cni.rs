@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ipnetwork::Ipv4Network;
 use remuda_agent::admin;
 use remuda_agent::kubernetes::{MARKER_FILE, await_daemon_set, clean_node};
-use remuda_agent::options::{CniOptions, KubernetesOptions};
+use remuda_agent::options::{CniOptions, ExtraOptions, KubernetesOptions};
 use remuda_cni::config::DEFAULT_DATA_DIR;
 use remuda_cni::install::{DEFAULT_BIN_DIR, DEFAULT_CONF_DIR, Directories};
 
@@ -149,7 +149,6 @@ impl KubernetesArgs {
             cluster_domain: self.cluster_domain.clone().unwrap_or_else(|| "cluster.local".to_owned()),
             cluster_dns: self.cluster_dns.unwrap_or(Ipv4Addr::new(10, 96, 0, 10)),
             wireguard: matches!(self.encryption.as_deref(), Some("wireguard" | "transition")),
-            is_encryption_optional: self.encryption.as_deref() == Some("transition"),
             routed_clients: self.routed_clients.clone(),
             is_published_by_identity: self.published_policy.as_deref() == Some("identity"),
             is_dns_restricted: self.dns_egress.as_deref() == Some("enforce"),
@@ -159,6 +158,12 @@ impl KubernetesArgs {
             balancer_pool: self.load_balancer_pool.clone(),
             balancer_class: self.load_balancer_class.clone().unwrap_or_default(),
         })
+    }
+
+    pub(super) fn extra_options(&self) -> ExtraOptions {
+        let mut extra = ExtraOptions::default();
+        extra.is_encryption_optional = self.encryption.as_deref() == Some("transition");
+        extra
     }
 
     /// Unlike the name of a fleet's host, it may contain dots.
