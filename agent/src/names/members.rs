@@ -36,6 +36,7 @@ pub(crate) fn members(source: &Source, trace: &Trace, answer: &DnsAnswer) -> Vec
         let is_alone = || trace.containers.iter().any(|name| name.eq_ignore_ascii_case(&endpoint.name));
         services.contains_key(&endpoint.service_id) || is_alone()
     };
+    let unreachable: BTreeSet<u32> = unreachable_nodes(told.rest()).collect();
     let member = |endpoint: &Endpoint| {
         let host = told.rest().nodes.iter().find(|node| node.id == endpoint.node_id);
         let is_answered = answer.answers.iter().any(|record| leads_to(record, endpoint));
@@ -44,7 +45,7 @@ pub(crate) fn members(source: &Source, trace: &Trace, answer: &DnsAnswer) -> Vec
             host: host.map(|host| host.name.clone()).unwrap_or_default(),
             ip: endpoint.ip.clone(),
             is_answered,
-            why: why(source, endpoint, services.get(&endpoint.service_id).copied(), answer, is_answered),
+            why: why(source, endpoint, services.get(&endpoint.service_id).copied(), &unreachable, answer, is_answered),
             ..DnsMember::default()
         }
     };
@@ -67,6 +68,7 @@ fn why(
     source: &Source,
     endpoint: &Endpoint,
     service: Option<&Service>,
+    unreachable: &BTreeSet<u32>,
     answer: &DnsAnswer,
     is_answered: bool,
 ) -> String {
@@ -86,9 +88,7 @@ fn why(
         }
         (false, true) => "no container is serving, so this one is a last resort".to_owned(),
         _ if is_seen_gone => seen(source.containers, local.map_or(&endpoint.name, |local| &local.name)),
-        _ if unreachable_nodes(source.told.rest()).any(|id| id == endpoint.node_id) => {
-            "its host shares no address family with this one".to_owned()
-        }
+        _ if unreachable.contains(&endpoint.node_id) => "its host shares no address family with this one".to_owned(),
         _ if endpoint.silent => "its host is not responding".to_owned(),
         _ if endpoint.draining => "it is draining and gets no new connections".to_owned(),
         (false, _) => "it is not serving".to_owned(),

@@ -1,6 +1,6 @@
 //! Names that Docker and Swarm users expect, and names for clustered software.
 
-use remuda_api::assignment::{Assignment, Endpoint, ServiceDns};
+use remuda_api::assignment::{Assignment, Endpoint, Node, ServiceDns};
 
 use super::naming_tests::said;
 use crate::answer::prepared::Scopes;
@@ -154,6 +154,18 @@ fn a_service_called_peers_keeps_its_name() {
     fleet.services[1].name = "blog".into();
     fleet.services[5].name = "peers".into();
     assert_resolves(&fleet, &[(WEB, "peers.blog", DB)]);
+}
+
+#[test]
+fn no_name_lists_the_containers_of_a_host_without_a_common_address_family() {
+    let mut fleet = fleet();
+    fleet.services[0].dns = Some(ServiceDns { include_unhealthy: true, ..ServiceDns::default() });
+    fleet.nodes[0].underlay_ip = "192.0.2.1".into();
+    fleet.nodes.push(Node { id: 99, underlay_ip: "2001:db8::99".into(), ..Node::default() });
+    for far in fleet.endpoints.iter_mut().filter(|endpoint| endpoint.ip.starts_with("10.42.1.")) {
+        (far.node_id, far.is_running) = (99, true);
+    }
+    assert_resolves(&fleet, &["web", "tasks.web", "peers.web"].map(|name| (WEB, name, "NOERROR 10.42.0.5")));
 }
 
 #[test]
