@@ -210,7 +210,7 @@ fn start_gossip(runner: &mut Runner, agent: &Agent, network: watch::Receiver<Net
     runner.task("peer list").run(peers::follow(agent.shown.clone(), others.clone(), roster, target));
     let meter =
         path_mtu::Meter { shown: agent.shown.clone(), network, targets: targets.clone(), peers: others.clone() };
-    runner.task("path MTU").repeat(meter, Schedule::every(path_mtu::INTERVAL));
+    runner.task("path MTU").repeat(meter, Schedule::on(agent.shown.clone()));
     runner.task("tunnel probes").run(tunnel::run(targets, others.clone()));
     runner.task("gossip").run(gossip::run(rosters.clone(), others.clone(), problems.clone()));
     runner.task("peer probes").run(probe::run(rosters, others.clone(), problems.clone()));

@@ -17,7 +17,7 @@ use crate::peers::tunnel::underlay;
 use crate::runner::{Next, Outcome, Step};
 
 /// The server waits longer than this before it raises an MTU that it has lowered, so it never uses an older result.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Meter {
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
@@ -28,9 +28,12 @@ pub(crate) struct Meter {
 
 impl Step for Meter {
     async fn run(&mut self) -> Outcome {
-        let fleet = self.shown.borrow().told.as_ref().and_then(|told| told.rest().fleet.clone());
-        let is_lowered = fleet.is_some_and(|fleet| fleet.path_mtu != 0);
-        let targets = if is_lowered { self.targets.borrow().clone() } else { Vec::new() };
+        let path_mtu = self.shown.borrow().told.as_ref().and_then(|told| Some(told.rest().fleet.as_ref()?.path_mtu));
+        if path_mtu.unwrap_or(0) == 0 {
+            self.peers.set_underlay_mtus(BTreeMap::new());
+            return Ok(Next::Wait);
+        }
+        let targets = self.targets.borrow().clone();
         let network = self.network.borrow().clone();
         let (uplinks, limit_bytes) = (&network.uplinks, u16::try_from(network.uplinks.mtu).unwrap_or(u16::MAX));
         let ipv4 = IpAddr::from(network.private_ip.unwrap_or(uplinks.underlay_ip));
@@ -43,6 +46,6 @@ impl Step for Meter {
         let found: BTreeMap<u16, u16> =
             join_all(targets.into_iter().map(measure)).await.into_iter().flatten().collect();
         self.peers.set_underlay_mtus(found);
-        Ok(Next::Wait)
+        Ok(Next::After(INTERVAL))
     }
 }
