@@ -93,7 +93,7 @@ pub(super) fn brake(state: &mut State, now_ms: u64) {
 }
 
 pub(super) fn path_mtu(state: &mut State, narrowest: &Failure, now_ms: u64) {
-    let before = state.tunnel_mtu() + state.underlay_extra_bytes();
+    let before = fleet_mtu(state);
     let mtu = narrowest.path_mtu + narrowest.family(state).extra_bytes();
     let fleet = Arc::make_mut(&mut state.fleet);
     (fleet.path_mtu, fleet.narrow_path) = (Some(mtu), Some([narrowest.observer, narrowest.peer]));
@@ -109,10 +109,14 @@ pub(super) fn path_mtu(state: &mut State, narrowest: &Failure, now_ms: u64) {
 pub fn reset_path_mtu(state: &mut State, now_ms: u64) {
     if let Some(mtu) = state.fleet.path_mtu {
         Arc::make_mut(&mut state.fleet).path_mtu = None;
-        let fleet_mtu = state.tunnel_mtu() + state.underlay_extra_bytes();
-        let message = format!("discarded the path MTU of {mtu} bytes; the fleet's MTU is {fleet_mtu}");
+        let message = format!("discarded the path MTU of {mtu} bytes; the fleet's MTU is {}", fleet_mtu(state));
         state.record(now_ms, EventKind::PathMtuChanged, "fleet", message);
     }
+}
+
+/// The size of the largest tunnel packet in bytes, with the longest outer header that the fleet uses.
+pub(super) fn fleet_mtu(state: &State) -> u32 {
+    state.tunnel_mtu() + state.underlay_extra_bytes()
 }
 
 pub(super) fn name(state: &State, node_id: u32) -> String {

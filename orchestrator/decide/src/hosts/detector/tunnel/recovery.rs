@@ -6,6 +6,7 @@ use remuda_api::encryption::inner_mtu;
 use remuda_api::event::EventKind;
 use remuda_api::tunnel::PeerPath;
 
+use super::record::fleet_mtu;
 use crate::state::State;
 
 /// The MTU does not rise for this long after it was lowered. The delay grows each time a rise does not hold, as it
@@ -52,7 +53,6 @@ impl Recovery {
 
     pub(super) fn apply(&self, state: &mut State, now_ms: u64) {
         let Some((higher, ends)) = self.higher.filter(|_| self.has_news(state)) else { return };
-        let fleet_mtu = |state: &State| state.tunnel_mtu() + state.underlay_extra_bytes();
         let before = fleet_mtu(state);
         Arc::make_mut(&mut state.fleet).path_mtu = None;
         if higher < fleet_mtu(state) {

@@ -244,6 +244,18 @@ fn the_mtu_stays_low_while_the_narrow_path_is_not_probed() {
 }
 
 #[test]
+fn after_a_partial_rise_the_mtu_waits_for_the_path_that_is_narrowest_now() {
+    let mut fleet = Fleet::new(10);
+    let ends = |from: u32, to: u32| [from.min(to), from.max(to)];
+    fleet.run(2, |from, to| if ends(from, to) == [1, 4] { narrow(1400) } else { path(Works) });
+    let after = [underlay(1450), None, underlay(1500)].map(|result| {
+        fleet.run(60, |from, to| if ends(from, to) == [2, 5] { result.clone() } else { underlay(1500) });
+        fleet.state.tunnel_mtu()
+    });
+    assert_eq!(after, [1450, 1450, 1500]);
+}
+
+#[test]
 fn a_rise_that_does_not_hold_is_repeated_ever_more_rarely() {
     let mut fleet = Fleet::new(3);
     // Only the tunnel's port has the limit.
