@@ -209,6 +209,7 @@ fn test_packages() -> Vec<Package> {
         Package::new("hey", "hey", "DNS tests: Go's client"),
         Package::new("ldnsutils", "drill", "DNS tests: a client"),
         Package::new("haproxy", "haproxy", "DNS tests: a client"),
+        Package::new("nodejs", "node", "DNS tests: a client"),
         Package::new("musl-tools", "musl-gcc", "DNS tests: a client, as images made from Alpine have it"),
         Package::new(
             "python3-pycares",

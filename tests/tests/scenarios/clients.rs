@@ -1,5 +1,7 @@
 //! Resolvers that others wrote, in one container: each hears the same addresses.
 
+mod balance;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
