@@ -87,6 +87,7 @@ fn compare(name: &str, families: Families, modes: &[Mode]) -> Result<Option<BTre
     let external = cases.iter().zip(&expected).find(|(case, _)| case.behaviour == "external name").map(|found| found.1);
     ensure!(external.is_some_and(|found| found.contains("198.51.100.53")), "the upstream does not work: {external:?}");
     figure::seconds("differential: start and Docker", began.elapsed());
+    names::check_large_burst(&remuda)?;
     let mut findings = Findings::default();
     for &mode in modes {
         let began = Instant::now();

@@ -9,6 +9,8 @@ use anyhow::{Result, ensure};
 use hickory_proto::op::Message;
 use hickory_proto::rr::RecordType::{self, A, AAAA, MX, TXT};
 use hickory_proto::rr::{RData, Record};
+use nix::sys::socket::setsockopt;
+use nix::sys::socket::sockopt::RcvBufForce;
 
 use super::dns::{self, getent, over_tcp, over_udp, query};
 use super::fleet::Policy;
@@ -130,6 +132,21 @@ fn burst(container: &Container) -> io::Result<String> {
     (0..BURST).try_for_each(|_| dns::send(&socket, &query(&fresh("slow"), A)))?;
     let responses = (0..BURST).map(|_| dns::receive(&socket)).collect::<io::Result<Vec<_>>>()?;
     Ok(format!("{} answers", responses.iter().filter(|response| !response.answers.is_empty()).count()))
+}
+
+/// Checks a burst that Docker cannot answer, during which another container of the host resolves an external name.
+pub fn check_large_burst(system: &System) -> Result<()> {
+    const QUERIES: usize = 1000;
+    let socket = dns::udp_socket(&system.client, dns::server(&system.client)?)?;
+    setsockopt(&socket, RcvBufForce, &(4 << 20))?;
+    (0..QUERIES).try_for_each(|_| dns::send(&socket, &query(&fresh("slow"), A)))?;
+    // Unlike a resolver, this query is not repeated.
+    let other = over_udp(&system.near, dns::server(&system.near)?, &query(&fresh("www"), A))?;
+    ensure!(!other.answers.is_empty(), "the burst starved another container: {other:?}");
+    let responses = std::iter::from_fn(|| dns::receive(&socket).ok()).take(QUERIES);
+    let answered: BTreeSet<_> = responses.filter_map(|response| Some(response.answers.first()?.name.clone())).collect();
+    ensure!(answered.len() == QUERIES, "only {} of {QUERIES} queries were answered", answered.len());
+    Ok(())
 }
 
 /// Docker has no policy to compare with. The replicas have `dns:`, and their policy allows no egress.
