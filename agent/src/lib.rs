@@ -25,6 +25,7 @@ pub mod hollow;
 mod images;
 mod ingress;
 mod inspection;
+mod keeper_process;
 pub mod kubernetes;
 pub mod leftovers;
 pub mod link;
@@ -44,6 +45,7 @@ mod upkeep;
 
 pub use agent::{enroll, enroll_with_warnings, run, run_with_extra};
 pub use ingress::run_proxy;
+pub use keeper_process::run_keeper;
 pub use names::keeper;
 pub use options::{AgentOptions, AssignmentSource, FlowRates, Xdp};
 pub use remuda_agent_dataplane as kernel;

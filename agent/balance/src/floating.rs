@@ -86,6 +86,8 @@ struct Address {
     /// When a probe was last answered.
     answered: Option<Duration>,
     unanswered_probes: u32,
+    /// When an isolated host last claimed the address.
+    isolated_claim: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -184,6 +186,7 @@ impl Election {
                 Some(term) if is_isolated => {
                     (address.other, address.highest_term) =
                         (address.other.or(Some(from)), address.highest_term.max(term));
+                    address.isolated_claim = Some(now);
                 }
                 Some(term) => {
                     (address.other, address.claimed, address.answered) = (Some(from), now, None);
@@ -247,6 +250,8 @@ impl Election {
                     address.stand_by(now);
                     push(Action::Release);
                 }
+                // The link may have lost the answers, so a takeover needs new probes.
+                address.unanswered_probes = 0;
                 continue;
             }
             if address.held.is_none() && address.is_vacant(&context, now) {
@@ -275,6 +280,17 @@ impl Election {
             _ if is_answered => Holder::Unknown,
             _ => Holder::None,
         }
+    }
+
+    /// Whether another candidate of the address is alive.
+    pub fn has_standby(&self, ip: IpAddr, now: Duration) -> bool {
+        self.addresses.get(&ip).is_some_and(|address| address.candidates.iter().any(|id| self.is_alive(*id, now)))
+    }
+
+    /// Whether this host holds the address, and a host that receives no heartbeats claims it too.
+    pub fn has_isolated_rival(&self, ip: IpAddr, now: Duration) -> bool {
+        let claim = self.addresses.get(&ip).and_then(|address| address.held.as_ref().and(address.isolated_claim));
+        claim.is_some_and(|claim| now.saturating_sub(claim) < TIMEOUT)
     }
 
     /// Whether no heartbeat has arrived for so long that this host begins to probe.

@@ -23,7 +23,6 @@ use remuda_sys::descriptor::{receive, send};
 
 use super::PORT;
 use super::snapshot::{self, Snapshot, Source, Writer};
-use crate::upkeep::floating::abandoned;
 
 /// In the agent's data directory.
 pub(crate) const SOCKET: &str = "names.sock";
@@ -141,7 +140,12 @@ impl Keeper {
 
 /// The keeper itself; standard input is where agents ask. Ends when the next agent has the sockets, or none needs them.
 pub fn keep() -> ExitCode {
-    match keep_sockets() {
+    keep_beside(|| Ok(()))
+}
+
+/// The same as [`keep`], and runs `clean_up` in a thread once the agent has exited.
+pub(crate) fn keep_beside(clean_up: fn() -> io::Result<()>) -> ExitCode {
+    match keep_sockets(clean_up) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("preserve the DNS server's sockets: {error}");
@@ -150,14 +154,14 @@ pub fn keep() -> ExitCode {
     }
 }
 
-fn keep_sockets() -> io::Result<()> {
+fn keep_sockets(clean_up: fn() -> io::Result<()>) -> io::Result<()> {
     // Whoever ends the agent from a terminal does not mean this; and `ss -lnp` says whose it is.
     nix::unistd::setsid()?;
     std::fs::write("/proc/self/comm", "remuda")?;
     let listener = UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     let path = std::path::absolute(listener.local_addr()?.as_pathname().ok_or(io::ErrorKind::NotFound)?)?;
     std::env::set_current_dir("/")?;
-    serve(&listener, path.parent().ok_or(io::ErrorKind::NotFound)?, PATIENCE_MS, abandoned::release)
+    serve(&listener, path.parent().ok_or(io::ErrorKind::NotFound)?, PATIENCE_MS, clean_up)
 }
 
 /// `clean_up` runs beside it once the agent has exited, and the keeper stays for as long as that takes.

@@ -1,6 +1,7 @@
 //! Runs the election of floating addresses, and applies its decisions to the host's interfaces.
 
 pub(crate) mod abandoned;
+mod lease;
 mod reception;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use remuda_api::assignment::floating::Announcement;
 use remuda_throttle::Backoff;
 use tokio::sync::watch;
 
+use self::lease::{Held, Leases};
 use self::reception::Reception;
 use crate::dataplane::{Dataplane, with_blocking};
 use crate::facts::Network;
@@ -139,13 +141,14 @@ struct Candidate {
     failures: BTreeMap<IpAddr, (String, Duration)>,
     /// By interface, and whether the family is IPv6.
     reception: BTreeMap<(u32, bool), Reception>,
+    leases: Leases,
 }
 
 impl Candidate {
     fn new(node_id: u16, peers: Peers) -> Candidate {
-        let (links, links_due, sockets, owners, failures, reception) = Default::default();
+        let (links, links_due, sockets, owners, failures, reception, leases) = Default::default();
         let (election, began) = (Election::new(node_id), Instant::now());
-        Candidate { node_id, election, peers, began, links, links_due, sockets, owners, failures, reception }
+        Candidate { node_id, election, peers, began, links, links_due, sockets, owners, failures, reception, leases }
     }
 
     fn round(&mut self, wanted: &Wanted, network: &Network, is_ready: bool) -> io::Result<()> {
@@ -198,7 +201,13 @@ impl Candidate {
         floating.conflicts.store(self.election.conflicts, Relaxed);
         let view: Vec<_> = wanted.keys().map(|ip| self.describe(*ip, chosen.get(ip), now)).collect();
         floating.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != view);
-        Ok(())
+        let held = chosen.iter().filter(|(ip, _)| present.contains(*ip)).map(|(&ip, link)| Held {
+            ip,
+            interface: link.index,
+            has_standby: self.election.has_standby(ip, now),
+        });
+        let held = Vec::from_iter(held);
+        self.leases.update(&mut netlink, &held, now)
     }
 
     /// The addresses for which this host is a standby, and on whose link it receives nothing.
@@ -210,15 +219,18 @@ impl Candidate {
         present: &BTreeSet<IpAddr>,
         now: Duration,
     ) -> BTreeSet<IpAddr> {
-        let (mut results, is_alone) = (BTreeMap::new(), self.election.is_alone(now));
-        let mut deaf = BTreeSet::new();
+        let mut groups: BTreeMap<(u32, bool), (&Link, Vec<IpAddr>)> = BTreeMap::new();
         let is_standby = |ip| !present.contains(ip) && wanted.get(ip).is_some_and(|candidates| candidates.len() > 1);
         for (ip, link) in chosen.iter().filter(|(ip, _)| is_standby(*ip)) {
-            let key = (link.index, ip.is_ipv6());
-            let test = || self.reception.entry(key).or_default().test(netlink, link, *ip, is_alone, now);
-            deaf.extend((!*results.entry(key).or_insert_with(test)).then_some(*ip));
+            groups.entry((link.index, ip.is_ipv6())).or_insert((link, Vec::new())).1.push(*ip);
         }
-        self.reception.retain(|key, _| results.contains_key(key));
+        self.reception.retain(|key, _| groups.contains_key(key));
+        let (mut deaf, is_alone) = (BTreeSet::new(), self.election.is_alone(now));
+        for (key, (link, ips)) in groups {
+            if !self.reception.entry(key).or_default().test(netlink, link, &ips, is_alone, now) {
+                deaf.extend(ips);
+            }
+        }
         deaf
     }
 
@@ -288,6 +300,10 @@ impl Candidate {
             (.., Some(mac)) if holder == Holder::Unknown => {
                 let mac = mac.map(|byte| format!("{byte:02x}")).join(":");
                 format!("the address is in use by {mac}, which is another machine or a host whose agent is down")
+            }
+            _ if self.election.has_isolated_rival(ip, now) => {
+                "a host that receives no packets announces it too: repair that host's network, or switch it off"
+                    .to_owned()
             }
             _ => String::new(),
         };

@@ -136,8 +136,11 @@ fn a_standby_that_only_sends_does_not_displace_the_holder() {
         let mut link = Link::settled(hosts);
         link.hosts[1].drops_inbound = true;
         assert_eq!((link.run(PROMISE * 4), link.last_announcer), (vec![0, 1], Some(0)));
+        let is_reported = |link: &Link| link.hosts[0].agent.as_ref().unwrap().has_isolated_rival(IP, link.now);
+        assert!(is_reported(&link));
         link.hosts[1].drops_inbound = false;
         assert_eq!((link.run(PROMISE), link.last_announcer), (vec![0], Some(0)));
+        assert!(!is_reported(&link));
     }
 }
 
@@ -197,6 +200,31 @@ fn a_standby_that_receives_again_does_not_take_the_holder_for_cut_off() {
     }
     standby.receive(2, &[], link.now);
     assert_eq!(standby.tick(link.now + TICK, &|_| true, &|_| false), [(IP, Action::Probe)]);
+}
+
+#[test]
+fn probes_that_were_lost_before_a_link_went_down_cause_no_takeover() {
+    let mut link = Link::settled(2);
+    link.hosts[0].agent = None;
+    link.hosts[1].side = 1;
+    link.run(TICK * 4);
+    link.hosts[1].is_link_down = true;
+    link.run(PROMISE);
+    (link.hosts[1].side, link.hosts[1].is_link_down) = (0, false);
+    assert_eq!((link.run(PROMISE), link.takeovers), (vec![0], 1));
+}
+
+#[test]
+fn only_a_candidate_whose_agent_runs_and_receives_is_a_standby() {
+    let has_standby = |fault: fn(&mut Host)| {
+        let mut link = Link::settled(2);
+        fault(&mut link.hosts[1]);
+        link.run(PROMISE);
+        link.hosts[0].agent.as_ref().unwrap().has_standby(IP, link.now)
+    };
+    assert!(has_standby(|_| {}));
+    assert!(!has_standby(|host| host.agent = None));
+    assert!(!has_standby(|host| host.drops_inbound = true));
 }
 
 #[test]

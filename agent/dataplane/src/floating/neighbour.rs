@@ -75,7 +75,12 @@ impl NeighbourSocket {
     /// Also receives the requests for another address of the family. In IPv4 it does so anyway.
     pub fn listen_for(&self, other: IpAddr) -> io::Result<()> {
         let IpAddr::V6(ip) = other else { return Ok(()) };
-        std::net::UdpSocket::from(self.socket.try_clone()?).join_multicast_v6(&solicited_group(ip), self.interface)
+        let socket = std::net::UdpSocket::from(self.socket.try_clone()?);
+        match socket.join_multicast_v6(&solicited_group(ip), self.interface) {
+            // Addresses that end in the same 24 bits share a group.
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => Ok(()),
+            joined => joined,
+        }
     }
 
     /// Makes all neighbours and switches send the address's traffic to this host.

@@ -8,7 +8,7 @@ use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessa
 use netlink_packet_route::route::{RouteAddress, RouteAttribute};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
-use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
+use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
 
 use super::{Netlink, ROUTE_PROTOCOL, ignoring};
 
@@ -37,16 +37,16 @@ impl Netlink {
 
     /// Fails if another program has put the address on the interface.
     pub fn add_floating_address(&mut self, interface: u32, ip: IpAddr) -> io::Result<()> {
-        let mut message = message(interface, ip);
-        message.attributes.extend([MARK, METRIC_MARK]);
-        if ip.is_ipv6() {
-            // A deprecated address is never the source of the host's own connections (RFC 6724).
-            let mut lifetimes = CacheInfo::default();
-            (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (0, u32::MAX);
-            let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
-            message.attributes.extend([AddressAttribute::CacheInfo(lifetimes), AddressAttribute::Flags(flags)]);
+        self.order(new_address(interface, ip, None), NLM_F_CREATE | NLM_F_EXCL)
+    }
+
+    /// Makes the kernel remove a floating address after this time, or never. Does nothing if the host does not hold it.
+    pub fn set_floating_lifetime(&mut self, interface: u32, ip: IpAddr, lifetime_s: Option<u32>) -> io::Result<()> {
+        // The kernel would add a missing address even without `NLM_F_CREATE`.
+        if self.floating_addresses()?.get(&ip) != Some(&interface) {
+            return Ok(());
         }
-        self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_EXCL)
+        self.order(new_address(interface, ip, lifetime_s), NLM_F_REPLACE)
     }
 
     /// Leaves the address alone if another program has added it.
@@ -83,6 +83,18 @@ impl Netlink {
 
 pub(super) fn is_floating(address: &AddressMessage) -> bool {
     address.attributes.contains(&MARK) || address.attributes.contains(&METRIC_MARK)
+}
+
+fn new_address(interface: u32, ip: IpAddr, lifetime_s: Option<u32>) -> RouteNetlinkMessage {
+    let (mut message, mut lifetimes) = (message(interface, ip), CacheInfo::default());
+    let valid_s = lifetime_s.unwrap_or(u32::MAX);
+    // A deprecated address is never the source of the host's own connections (RFC 6724).
+    (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (if ip.is_ipv6() { 0 } else { valid_s }, valid_s);
+    message.attributes.extend([MARK, METRIC_MARK, AddressAttribute::CacheInfo(lifetimes)]);
+    if ip.is_ipv6() {
+        message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+    }
+    RouteNetlinkMessage::NewAddress(message)
 }
 
 fn message(interface: u32, ip: IpAddr) -> AddressMessage {

@@ -1,7 +1,5 @@
-//! Gives up the floating addresses of an agent that stays down, because its host forwards to outdated backends.
-//!
-//! The DNS keeper runs this after its agent has exited. A standby probes the address for as long as the holder's agent
-//! is silent, and takes it when the probes go unanswered. Without such probes the address stays, so it outlives all agents.
+//! Keeps the floating addresses of an agent that has exited from expiring while no standby can take them, so that they
+//! outlive all agents. A standby is recognised by its probes, which it sends for as long as the holder's agent is silent.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,39 +7,37 @@ use std::net::IpAddr;
 use std::thread::sleep;
 use std::time::Duration;
 
+use super::lease::{Held, Leases};
 use crate::kernel::floating::{NeighbourSocket, links};
 use crate::kernel::netlink::Netlink;
 
-/// A restart or an upgrade of the agent ends sooner, and moves nothing.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// In this time, a standby sends ten probes. A client that has its answer sends no more.
+/// In this time, a standby sends ten probes. Other machines send at most three (RFC 5227, RFC 4861).
 const WINDOW: Duration = Duration::from_secs(4);
-const PROBES_MIN: usize = 6;
+const PROBES_MIN: usize = 4;
 /// Reads in each window, so that the packets of a busy link do not fill the socket.
 const READS: u32 = 20;
 
 /// Returns when the host holds no floating address.
-pub(crate) fn release() -> io::Result<()> {
-    let (mut netlink, mut waited) = (Netlink::open()?, Duration::ZERO);
+pub(crate) fn watch() -> io::Result<()> {
+    let (mut netlink, mut leases) = (Netlink::open()?, Leases::default());
     loop {
-        let held = netlink.floating_addresses()?;
-        if held.is_empty() {
+        let listen = |(ip, interface)| (ip, interface, open(ip, interface), Vec::new());
+        let mut addresses: Vec<_> = netlink.floating_addresses()?.into_iter().map(listen).collect();
+        if addresses.is_empty() {
             return Ok(());
         }
-        // An interface that is down now may have a standby later.
-        let listen = |(ip, index): (&IpAddr, &u32)| Some((*ip, *index, open(*ip, *index)?, Vec::new()));
-        let mut addresses: Vec<_> = held.iter().filter_map(listen).collect();
         for _ in 0..READS {
             sleep(WINDOW / READS);
-            addresses.iter_mut().for_each(|(.., socket, probers)| probers.extend(socket.receive().probers));
-        }
-        waited += WINDOW;
-        for (ip, index, _, probers) in addresses {
-            if waited >= PATIENCE && has_standby(&probers) {
-                // The next window tries again.
-                let _ = netlink.delete_floating_address(index, ip);
+            for (.., socket, probers) in &mut addresses {
+                probers.extend(socket.iter().flat_map(|socket| socket.receive().probers));
             }
         }
+        let held: Vec<_> = addresses
+            .into_iter()
+            .map(|(ip, interface, _, probers)| Held { ip, interface, has_standby: has_standby(&probers) })
+            .collect();
+        // The time is constant, so no lease is renewed. After an error, the next window tries again.
+        let _ = leases.update(&mut netlink, &held, Duration::ZERO);
     }
 }
 

@@ -25,12 +25,12 @@ pub(super) struct Reception {
 }
 
 impl Reception {
-    /// Whether the link may deliver packets to this host. Call it in every round, with an address of the family.
+    /// Whether the link may deliver packets to this host. Call it in every round, with the floating addresses of the family.
     pub(super) fn test(
         &mut self,
         netlink: &mut Netlink,
         link: &Link,
-        ip: IpAddr,
+        floating: &[IpAddr],
         is_alone: bool,
         now: Duration,
     ) -> bool {
@@ -45,13 +45,15 @@ impl Reception {
         let is_recent = |time: Option<Duration>, limit| time.is_some_and(|time| now < time + limit);
         match self.router {
             Some(router) if is_alone => {
-                self.probe(link, router, ip);
+                self.probe(link, router, floating);
                 return self.socket.is_none() || is_recent(self.received, TIMEOUT);
             }
             // The router is looked up again, because it can be replaced.
             _ if !is_recent(self.searched, SEARCH_INTERVAL) => {
                 (self.searched, self.socket, self.is_confirmed) = (Some(now), None, false);
-                netlink.router(link.index, ip).into_iter().flatten().for_each(|router| self.probe(link, router, ip));
+                if let Some(router) = floating.first().and_then(|ip| netlink.router(link.index, *ip).ok()?) {
+                    self.probe(link, router, floating);
+                }
             }
             _ if !is_recent(self.searched, TIMEOUT) => {
                 (self.socket, self.router) = (None, self.router.filter(|_| self.is_confirmed));
@@ -61,8 +63,9 @@ impl Reception {
         true
     }
 
-    fn probe(&mut self, link: &Link, router: IpAddr, floating: IpAddr) {
-        let open = || NeighbourSocket::open(link, router).ok().filter(|socket| socket.listen_for(floating).is_ok());
+    fn probe(&mut self, link: &Link, router: IpAddr, floating: &[IpAddr]) {
+        let listen = |socket: &NeighbourSocket| floating.iter().all(|ip| socket.listen_for(*ip).is_ok());
+        let open = || NeighbourSocket::open(link, router).ok().filter(listen);
         let socket = self.socket.take().or_else(|| Some((router, open()?)));
         self.socket = socket.filter(|(_, socket)| socket.probe().is_ok());
     }

@@ -129,7 +129,7 @@ pub async fn drain(args: DrainArgs, client: &Client) -> Outcome {
     Ok(end.code())
 }
 
-/// Without its agent, a host keeps a floating address for some time, and for good if the agent hangs.
+/// Without its agent, a host keeps a floating address until its lifetime ends. One that an older agent took has no limit.
 fn stuck_address(host: &str, Address { address, announce }: &Address) -> Option<String> {
     let announce = announce.as_ref().filter(|announce| announce.host.as_deref() == Some(host))?;
     let (length, interface) = (if address.contains(':') { 128 } else { 32 }, announce.interface.as_deref());

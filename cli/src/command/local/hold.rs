@@ -18,5 +18,5 @@ pub struct Args {
 
 /// No thread but this one exists yet: the holder forks.
 pub fn run(args: Args) -> Outcome {
-    Ok(args.spec.map_or_else(remuda_agent::keeper::keep, |spec| remuda_agent::hold(&spec)))
+    Ok(args.spec.map_or_else(remuda_agent::run_keeper, |spec| remuda_agent::hold(&spec)))
 }

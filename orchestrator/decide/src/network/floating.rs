@@ -61,7 +61,7 @@ pub fn status(state: &State, ip: IpAddr) -> Option<AnnounceStatus> {
     let holder = holder.and_then(|id| state.nodes.get(&id));
     let others = || views.iter().filter(|(node, _)| holder.is_none_or(|holder| holder.id != node.id));
     let rival = others().find(|(node, view)| view.holder == node.id);
-    let problem = others().find(|(_, view)| !view.problem.is_empty());
+    let problem = views.iter().find(|(_, view)| !view.problem.is_empty());
     let is_silent = |id: &u32| matches!(state.host_state(*id), HostState::Suspect | HostState::ControlLost);
     let is_unknown = views.is_empty() && assigned.candidates.iter().any(is_silent);
     let message = match (holder, rival, problem) {

@@ -2,6 +2,7 @@
 
 mod bird;
 mod ipv6;
+mod lease;
 mod ports;
 
 use std::io::{Read, Write};
@@ -79,6 +80,11 @@ impl Site {
             Ok(Some(holders))
         };
         wait_for(&format!("{count} hosts hold {ip}"), LIMIT, look).unwrap()
+    }
+
+    fn wait_for_move(&self, ip: IpAddr, from: &str) {
+        let has_moved = || Ok(matches!(&self.holders(ip)[..], [one] if one != from).then_some(()));
+        wait_for("the address moves", 2 * LIMIT, has_moved).unwrap();
     }
 
     fn connect(&self, to: SocketAddr, limit: Duration) -> std::io::Result<TcpStream> {
@@ -187,8 +193,7 @@ fn a_standby_that_receives_nothing_takes_nothing_and_a_holder_without_an_agent_g
     pass(Duration::from_secs(2));
     let holder = site.wait_for_holders(ip, 1).remove(0);
     site.fleet.lab.kill(&holder).unwrap();
-    let has_moved = || Ok(matches!(&site.holders(ip)[..], [one] if *one != holder).then_some(()));
-    wait_for("the address moves", 2 * LIMIT, has_moved).unwrap();
+    site.wait_for_move(ip, &holder);
     site.wait_for_service(ip);
     assert_eq!(talkers.heard(), (CONNECTIONS, Vec::new()));
     drop(talkers);
