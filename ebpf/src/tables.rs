@@ -74,6 +74,11 @@ pub trait PolicyFlows<W: Width> {
     /// `false` if it could not be written.
     #[must_use]
     fn set_policy_flow(&self, key: &PolicyFlowKey<W::Addr>, entry: &PolicyFlow) -> bool;
+    /// Overwrites an entry that was just read. A failure only lets it expire earlier.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn update_policy_flow(&self, key: &PolicyFlowKey<W::Addr>, entry: &PolicyFlow) {
+        let _ = self.set_policy_flow(key, entry);
+    }
     /// The two bits that were cached for a flow or a verdict in `epoch`, a moment ago. Only the kernel has such a cache.
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn cached_flow(&self, _key: &PolicyFlowKey<W::Addr>, _epoch: u32) -> Option<u32> {

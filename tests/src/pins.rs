@@ -25,7 +25,7 @@ const OBJ_GET_INFO_BY_FD: libc::c_int = 15;
 /// LRU maps and socket storage are written by the programs.
 const KEYED: [u32; 3] = [1, 11, 13];
 /// The hash maps of connection tracking.
-const WRITTEN_BY_PROGRAMS: [&str; 5] = ["HANDOVER", "CONNTRACK", "ORIGINALS", "VIPFLOWS", "FLOW_SLOTS"];
+const WRITTEN_BY_PROGRAMS: [&str; 6] = ["HANDOVER", "CONNTRACK", "ORIGINALS", "VIPFLOWS", "POLICY_FLOWS", "FLOW_SLOTS"];
 /// No map of ours has a larger key.
 const KEY_MAX_BYTES: usize = 64;
 const VALUE_MAX_BYTES: usize = 256;

@@ -269,7 +269,7 @@ impl Kernel {
     /// entries that were.
     pub fn reap_flows(&mut self) -> Result<usize, KernelError> {
         lb::outbound::sweep(&mut self.lb())?;
-        reap::reap(&mut self.maps, &mut self.reaper)
+        reap::reap(&mut self.maps, &self.pins, &mut self.reaper)
     }
 
     /// Slots of the ring arena that are taken, and all there are.

@@ -14,13 +14,15 @@ pub const DEFAULT_CAPACITY: u32 = 65_536;
 /// The numbers of the tables of one address family, to which IPv6 adds [`FIRST_OF_IPV6`].
 pub const CONNTRACK: u32 = 0;
 pub const VIPFLOWS: u32 = 1;
-pub const FIRST_OF_IPV6: u32 = 2;
+pub const POLICY_FLOWS: u32 = 2;
+pub const FIRST_OF_IPV6: u32 = 3;
 /// The size of map FLOW_USAGE.
 pub const TABLES: u32 = 2 * FIRST_OF_IPV6;
 
 pub const CHUNK_SLOTS: u32 = 32;
 
-/// The value of maps FLOW_SLOTS4 and FLOW_SLOTS6. A slot is free if its key is not in the table.
+/// The value of maps FLOW_SLOTS4 and FLOW_SLOTS6. A slot is free if its key is not in the table. A shorter
+/// key lies at its start.
 pub type Chunk<A> = [FlowKey<A>; CHUNK_SLOTS as usize];
 
 // SAFETY: an array has no padding between its elements.
@@ -46,7 +48,7 @@ pub struct Usage {
     pub slots: u64,
     /// The [`crate::flow::tick`] at which the table last had no room for a flow, or 0.
     pub full_tick: u32,
-    /// That flow's published port, or in VIPFLOWS4 and VIPFLOWS6 a hash of its client's address.
+    /// In CONNTRACK4 and CONNTRACK6, that flow's published port. In other tables, a hash of its client's address.
     pub full_owner: u32,
 }
 plain!(Usage = 16 / 8);

@@ -147,7 +147,7 @@ pub mod map {
     pub const POLICY_RULES: &str = "POLICY_RULES";
     /// Array of 1: u32, raised after each change of the two maps above.
     pub const POLICY_EPOCH: &str = "POLICY_EPOCH";
-    /// LRU hash: [`crate::netpolicy::PolicyFlowKey`] -> [`crate::netpolicy::PolicyFlow`].
+    /// Hash: [`crate::netpolicy::PolicyFlowKey`] -> [`crate::netpolicy::PolicyFlow`].
     pub const POLICY_FLOWS4: &str = "POLICY_FLOWS4";
     pub const POLICY_FLOWS6: &str = "POLICY_FLOWS6";
     /// Array: recently allowed flows and verdicts. Each agent starts with empty ones, and only the programs know its layout.

@@ -4,7 +4,10 @@
 //! A table in map POLICY_RULES maps a peer to a class, and a class and a port to a [`Ruling`]. A key that a table lacks
 //! denies, so an incomplete table never opens anything.
 
-use crate::{addr::Ip6, plain::plain};
+use crate::{
+    addr::{Ip6, PROTO_TCP},
+    plain::plain,
+};
 
 /// In [`crate::host::Host::flags`]: the packets of endpoints pass the policy stages.
 pub const HOST_POLICY: u16 = 1 << 10;
@@ -191,16 +194,35 @@ pub struct PolicyFlow {
     pub epoch: u32,
     /// The monotonic clock at its last packet, in units of 2^30 ns.
     pub seen_tick: u32,
-    /// [`FLOW_SECOND_IS_CLIENT`], [`FLOW_PUBLISHED`], [`FLOW_HOST_SOCKET`].
+    /// [`FLOW_SECOND_IS_CLIENT`], [`FLOW_PUBLISHED`], [`FLOW_HOST_SOCKET`], [`FLOW_CLOSED`], [`FLOW_ESTABLISHED`].
     pub flags: u32,
 }
 plain!(PolicyFlow = 12 / 4);
+
+impl PolicyFlow {
+    /// Whether the entry is of no more use, because its flow has ended and no longer keeps a resolved address allowed.
+    #[inline(always)]
+    pub const fn is_removable(&self, proto: u32, now_tick: u32) -> bool {
+        let is_open = (proto == PROTO_TCP as u32) & (self.flags & (FLOW_ESTABLISHED | FLOW_CLOSED) == FLOW_ESTABLISHED);
+        now_tick.wrapping_sub(self.seen_tick) as i32 > if is_open { OPEN_KEPT_TICKS } else { FLOW_KEPT_TICKS } as i32
+    }
+}
 
 pub const FLOW_SECOND_IS_CLIENT: u32 = 1;
 /// The client dialled a published port.
 pub const FLOW_PUBLISHED: u32 = 2;
 /// The client is a TCP socket of this host, whatever source address netfilter has given it. The cache omits this flag.
 pub const FLOW_HOST_SOCKET: u32 = 4;
+/// The first end of the key has sent a FIN. The next bit is that of the second end.
+pub const FLOW_FIN: u32 = 1 << 8;
+/// Both ends have sent a FIN, or one a reset.
+pub const FLOW_CLOSED: u32 = FLOW_FIN | FLOW_FIN << 1;
+/// The handshake is complete, or a flow of another protocol has had a second packet. Builds before ABI 17 never set it.
+pub const FLOW_ESTABLISHED: u32 = 1 << 10;
+/// Just over an hour: how long an ended flow keeps the resolved address of its server allowed.
+pub const FLOW_KEPT_TICKS: u32 = 3_600;
+/// Five days, as in netfilter. A peer can vanish without closing its connections.
+const OPEN_KEPT_TICKS: u32 = 402_000;
 /// After this idle time (three minutes), replies no longer pass. TCP has no limit, because each SYN is evaluated.
 pub const FLOW_IDLE_TICKS: u32 = 168;
 

@@ -138,7 +138,7 @@ mod entry {
         TC_ACT_SHOT
     }
 
-    /// Has the layout of map POLICY_FLOWS4. The loader sets its size.
+    /// Has the key and value of map POLICY_FLOWS4. The loader sets its size.
     #[btf_map]
     static BARE_FLOWS: LruHashMap<[u32; 4], [u32; 3], 1> = LruHashMap::new();
 

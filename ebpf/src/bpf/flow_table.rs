@@ -1,4 +1,4 @@
-//! The conntrack tables: hash maps that allocate on demand, and that evict by [`Worth`] when they are full.
+//! The flow tables: hash maps that allocate on demand, and that evict by [`Worth`] when they are full.
 //!
 //! A new entry needs a [slot](remuda_abi::flow_table). While the table has room, it takes a free slot or adds one. After
 //! that it samples slots until it may evict the least valuable entry that it has seen. None of this needs the agent.
@@ -13,15 +13,17 @@ use aya_ebpf::{
     btf_maps::{Array, HashMap, PerCpuArray},
     macros::btf_map,
 };
+use core::marker::PhantomData;
 use remuda_abi::{
     addr::{HAIRPIN_IP_BE, Ip6},
     flow::{Conntrack, FlowKey, KEY_ORIGINAL, KEY_REPLY, Original, VipFlow},
     flow_table::*,
+    netpolicy::{FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey},
 };
 use remuda_ebpf::{
     conntrack::eviction::{PROBES_MAX, Worth, is_barred},
     ipv6::V6,
-    tables::Tables,
+    tables::{PolicyTables, Tables},
     width::{V4, Width},
 };
 
@@ -52,6 +54,11 @@ static ORIGINALS6: Flows<V6, Original<Ip6>> = HashMap::new();
 static VIPFLOWS4: Flows<V4, VipFlow> = HashMap::new();
 #[btf_map]
 static VIPFLOWS6: Flows<V6, VipFlow<Ip6>> = HashMap::new();
+/// The flows that network policy has allowed. The agent sizes them when it loads the policy stages.
+#[btf_map]
+static POLICY_FLOWS4: HashMap<PolicyFlowKey, Allowed<V4>, CAPACITY, LAZY> = HashMap::new();
+#[btf_map]
+static POLICY_FLOWS6: HashMap<PolicyFlowKey<Ip6>, Allowed<V6>, CAPACITY, LAZY> = HashMap::new();
 #[btf_map]
 static FLOW_SLOTS4: Slots<V4> = HashMap::new();
 #[btf_map]
@@ -64,6 +71,11 @@ static FLOW_INSERTION: PerCpuArray<Insertion, 1> = PerCpuArray::new();
 type Key<W> = FlowKey<<W as Width>::Addr>;
 type Flows<W, V> = HashMap<Key<W>, V, CAPACITY, LAZY>;
 type Slots<W> = HashMap<u32, Chunk<<W as Width>::Addr>, CHUNKS, LAZY>;
+
+/// A [`PolicyFlow`] whose type names its table.
+#[repr(transparent)]
+#[derive(Clone, Copy)]
+pub struct Allowed<W>(pub PolicyFlow, pub PhantomData<W>);
 
 /// The state of one insertion. Its keys and its value have room for those of any table.
 ///
@@ -117,7 +129,9 @@ fn copy<T: Copy>(to: &mut T, from: &T) {
 /// The value of one table, which stands for that table.
 pub trait Entry: Copy + 'static {
     type Width: Width;
-    fn map() -> &'static Flows<Self::Width, Self>;
+    /// It must fit into a slot.
+    type Key: Copy;
+    fn map() -> &'static HashMap<Self::Key, Self, CAPACITY, LAZY>;
 }
 
 /// The value of a table that has slots.
@@ -127,21 +141,21 @@ pub trait Evictable: Entry {
     /// Calls [`insert`] as a global function.
     fn insert() -> i32;
     /// Whose share of the table the entry uses.
-    fn owner(&self, key: &Key<Self::Width>) -> u32;
-    fn worth(&self, key: &Key<Self::Width>, related: &mut Key<Self::Width>, now: u32) -> Worth;
+    fn owner(&self, key: &Self::Key) -> u32;
+    fn worth(&self, key: &Self::Key, related: &mut Key<Self::Width>, now: u32) -> Worth;
     /// Deletes what must not outlive the entry.
-    fn release(&self, key: &Key<Self::Width>, related: &mut Key<Self::Width>);
+    fn release(&self, key: &Self::Key, related: &mut Key<Self::Width>);
 }
 
 #[inline(always)]
-pub fn get<E: Entry>(key: &Key<E::Width>) -> Option<&'static E> {
+pub fn get<E: Entry>(key: &E::Key) -> Option<&'static E> {
     // SAFETY: an entry's memory outlives the program, and the callers read it at once.
     unsafe { E::map().get(key) }
 }
 
 /// Overwrites an entry in place, if it exists. A replaced element could be reused while another CPU reads it.
 #[inline(always)]
-pub fn update<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
+pub fn update<E: Entry>(key: &E::Key, entry: &E) -> bool {
     let Some(stored) = E::map().get_ptr_mut(key) else { return false };
     // SAFETY: an entry's memory outlives the program, and each word is written whole.
     copy(unsafe { &mut *stored }, entry);
@@ -151,13 +165,13 @@ pub fn update<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
 /// Overwrites or adds an entry of an index. It evicts nothing, because each conntrack entry takes its own along, and the
 /// agent deletes those that a race or a migration has left.
 #[inline(always)]
-pub fn set_index<E: Entry>(key: &Key<E::Width>, entry: &E) -> bool {
+pub fn set_index<E: Entry>(key: &E::Key, entry: &E) -> bool {
     update(key, entry) || E::map().insert(key, entry, 0).is_ok()
 }
 
 /// Overwrites or adds the entry of a new flow. Returns false if the table has no room.
 #[inline(always)]
-pub fn set<E: Evictable>(key: &Key<E::Width>, entry: &E) -> bool {
+pub fn set<E: Evictable>(key: &E::Key, entry: &E) -> bool {
     let Some(insertion) = insertion() else { return false };
     copy(narrow(&mut insertion.key), key);
     copy(narrow(&mut insertion.value), entry);
@@ -230,7 +244,7 @@ fn step<E: Evictable>() -> i32 {
         let _ = E::map().remove(&*slot);
     }
     s.last_slots[E::TABLE as usize] = s.slot;
-    let (key, entry): (&Key<E::Width>, &E) = (narrow(&mut s.key), narrow(&mut s.value));
+    let (key, entry): (&E::Key, &E) = (narrow(&mut s.key), narrow(&mut s.value));
     copy(slot, key);
     if E::map().insert(key, entry, 0).is_ok() {
         return INSERTED;
@@ -264,7 +278,7 @@ fn choose_slot<E: Evictable>(s: &mut Insertion, usage: *mut Usage) -> Option<boo
 
 /// The chosen slot. Its chunk is allocated on first use.
 #[inline(always)]
-fn open_slot<E: Evictable>(s: &mut Insertion) -> Option<&'static mut Key<E::Width>> {
+fn open_slot<E: Evictable>(s: &mut Insertion) -> Option<&'static mut E::Key> {
     const BPF_NOEXIST: u64 = 1;
     let key = chunk_key(E::TABLE, s.slot);
     let chunk = match E::slots().get_ptr_mut(key) {
@@ -276,14 +290,14 @@ fn open_slot<E: Evictable>(s: &mut Insertion) -> Option<&'static mut Key<E::Widt
         }
     };
     // SAFETY: a chunk is never deleted. A key that another CPU writes meanwhile reads as one that is not in the table.
-    unsafe { (*chunk).get_mut((s.slot % CHUNK_SLOTS) as usize) }
+    unsafe { (*chunk).get_mut((s.slot % CHUNK_SLOTS) as usize) }.map(narrow)
 }
 
 /// Deletes the index entry of a conntrack entry, unless the client's tuple now leads to another one.
 #[inline(always)]
 fn release_index<W: Width>(entry: &Conntrack<W::Addr>, key: &Key<W>, original: &mut Key<W>)
 where
-    Original<W::Addr>: Entry<Width = W>,
+    Original<W::Addr>: Entry<Width = W, Key = Key<W>>,
 {
     (original.src_port_be, original.dst_port_be) = (entry.client_port_be, entry.dialled_port_be);
     (original.vni, original.proto, original.direction, original.pad) = (key.vni, key.proto, KEY_ORIGINAL, 0);
@@ -301,7 +315,7 @@ where
 #[inline(always)]
 fn worth_of_vip_flow<W: Width>(entry: &VipFlow<W::Addr>, key: &Key<W>, reply: &mut Key<W>, now: u32) -> Worth
 where
-    VipFlow<W::Addr>: Entry<Width = W>,
+    VipFlow<W::Addr>: Entry<Width = W, Key = Key<W>>,
 {
     if key.direction == KEY_REPLY {
         return Worth::of_vip_flow(key.proto, entry, now);
@@ -319,20 +333,21 @@ where
 }
 
 macro_rules! table {
-    ($entry:ty, $width:ty, $map:ident) => {
+    ($key:ty => $entry:ty, $width:ty, $map:ident) => {
         impl Entry for $entry {
             type Width = $width;
+            type Key = $key;
             #[inline(always)]
-            fn map() -> &'static Flows<$width, Self> {
+            fn map() -> &'static HashMap<$key, Self, CAPACITY, LAZY> {
                 &$map
             }
         }
     };
     (
-        $entry:ty, $width:ty, $map:ident, $table:expr, $slots:ident,
+        $key:ty => $entry:ty, $width:ty, $map:ident, $table:expr, $slots:ident,
         $insert:ident, $step:ident, $owner:expr, $worth:expr, $release:expr
     ) => {
-        table!($entry, $width, $map);
+        table!($key => $entry, $width, $map);
 
         #[unsafe(no_mangle)]
         #[inline(never)]
@@ -357,15 +372,15 @@ macro_rules! table {
                 $insert()
             }
             #[inline(always)]
-            fn owner(&self, key: &Key<$width>) -> u32 {
+            fn owner(&self, key: &$key) -> u32 {
                 $owner(self, key)
             }
             #[inline(always)]
-            fn worth(&self, key: &Key<$width>, related: &mut Key<$width>, now: u32) -> Worth {
+            fn worth(&self, key: &$key, related: &mut Key<$width>, now: u32) -> Worth {
                 $worth(self, key, related, now)
             }
             #[inline(always)]
-            fn release(&self, key: &Key<$width>, related: &mut Key<$width>) {
+            fn release(&self, key: &$key, related: &mut Key<$width>) {
                 $release(self, key, related)
             }
         }
@@ -388,17 +403,32 @@ fn worth_of_conntrack<A>(entry: &Conntrack<A>, key: &FlowKey<A>, _: &mut FlowKey
     Worth::of_conntrack(key.proto, entry, now)
 }
 
-/// Each entry of a translation has its own slot.
 #[inline(always)]
-fn release_nothing<A>(_: &VipFlow<A>, _: &FlowKey<A>, _: &mut FlowKey<A>) {}
+fn owner_of_policy_flow<W: Width>(entry: &Allowed<W>, key: &PolicyFlowKey<W::Addr>) -> u32 {
+    if entry.0.flags & FLOW_SECOND_IS_CLIENT != 0 { W::fold(key.second_be) } else { W::fold(key.first_be) }
+}
 
-table! { Original, V4, ORIGINALS4 }
-table! { Original<Ip6>, V6, ORIGINALS6 }
-table! { Conntrack, V4, CONNTRACK4, CONNTRACK, FLOW_SLOTS4,
+/// Policy has its own clock.
+#[inline(always)]
+fn worth_of_policy_flow<W, A>(entry: &Allowed<W>, key: &PolicyFlowKey<A>, _: &mut FlowKey<A>, _: u32) -> Worth {
+    Worth::of_policy_flow(key.proto, &entry.0, Maps.policy_tick())
+}
+
+/// For a table in which each entry has its own slot.
+#[inline(always)]
+fn release_nothing<E, K, A>(_: &E, _: &K, _: &mut FlowKey<A>) {}
+
+table! { Key<V4> => Original, V4, ORIGINALS4 }
+table! { Key<V6> => Original<Ip6>, V6, ORIGINALS6 }
+table! { Key<V4> => Conntrack, V4, CONNTRACK4, CONNTRACK, FLOW_SLOTS4,
 add_conntrack, evict_conntrack, owner_of_conntrack, worth_of_conntrack, release_index::<V4> }
-table! { VipFlow, V4, VIPFLOWS4, VIPFLOWS, FLOW_SLOTS4,
+table! { Key<V4> => VipFlow, V4, VIPFLOWS4, VIPFLOWS, FLOW_SLOTS4,
 add_vip_flow, evict_vip_flow, owner_of_vip_flow::<V4>, worth_of_vip_flow::<V4>, release_nothing }
-table! { Conntrack<Ip6>, V6, CONNTRACK6, FIRST_OF_IPV6 + CONNTRACK, FLOW_SLOTS6,
+table! { Key<V6> => Conntrack<Ip6>, V6, CONNTRACK6, FIRST_OF_IPV6 + CONNTRACK, FLOW_SLOTS6,
 add_conntrack_v6, evict_conntrack_v6, owner_of_conntrack, worth_of_conntrack, release_index::<V6> }
-table! { VipFlow<Ip6>, V6, VIPFLOWS6, FIRST_OF_IPV6 + VIPFLOWS, FLOW_SLOTS6,
+table! { Key<V6> => VipFlow<Ip6>, V6, VIPFLOWS6, FIRST_OF_IPV6 + VIPFLOWS, FLOW_SLOTS6,
 add_vip_flow_v6, evict_vip_flow_v6, owner_of_vip_flow::<V6>, worth_of_vip_flow::<V6>, release_nothing }
+table! { PolicyFlowKey => Allowed<V4>, V4, POLICY_FLOWS4, POLICY_FLOWS, FLOW_SLOTS4,
+add_policy_flow, evict_policy_flow, owner_of_policy_flow, worth_of_policy_flow, release_nothing }
+table! { PolicyFlowKey<Ip6> => Allowed<V6>, V6, POLICY_FLOWS6, FIRST_OF_IPV6 + POLICY_FLOWS, FLOW_SLOTS6,
+add_policy_flow_v6, evict_policy_flow_v6, owner_of_policy_flow, worth_of_policy_flow, release_nothing }

@@ -20,7 +20,7 @@ use remuda_abi::{
         published_bit, published_word,
     },
     host::Host,
-    policy::{Affinity, AffinityKey, RangeKey},
+    policy::{AFFINITIES_MAX, Affinity, AffinityKey, RangeKey},
     rescue::{RESCUES_MAX, Rescue},
     route::{Node, Route, RouteKey},
     socket::{Dialled, Peer, RevKey, SEEN_SLOTS, Seen, SocketEndpoint},
@@ -115,7 +115,7 @@ pub static DIALLED6: HashMap<u32, remuda_abi::addr::Ip6, 4096, LAZY> = HashMap::
 static RESCUES4: HashMap<u32, Rescue, { RESCUES_MAX }, LAZY> = HashMap::new();
 /// Endpoint and frontend -> its last backend. Written by the programs; full: the least recently seen goes. The agent deletes.
 #[btf_map]
-static AFFINITY: LruHashMap<AffinityKey, Affinity, 16384> = LruHashMap::new();
+static AFFINITY: LruHashMap<AffinityKey, Affinity, { AFFINITIES_MAX as usize }> = LruHashMap::new();
 /// (Frontend, client prefix) -> 1: whom a frontend with source ranges serves. Written by the agent, before the frontend
 /// says that it has any; full: the agent cannot add the frontend.
 #[btf_map]

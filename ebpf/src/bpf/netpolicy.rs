@@ -1,12 +1,17 @@
-//! The maps of network policy. Tries take no memory while they are empty, and the agent sizes the flow maps when it loads
-//! the policy stages.
+//! The maps of network policy. Tries take no memory while they are empty. The allowed flows are in [`flow_table`].
 
-use crate::bpf::{connections, lru::remember, maps::Maps, policy_cache};
+use crate::bpf::{
+    connections,
+    flow_table::{self, Allowed},
+    maps::Maps,
+    policy_cache,
+};
 use aya_ebpf::{
-    btf_maps::{Array, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
+    btf_maps::{Array, LpmTrie, PerCpuArray, lpm_trie::Key},
     helpers::generated::bpf_ktime_get_coarse_ns,
     macros::btf_map,
 };
+use core::marker::PhantomData;
 use remuda_abi::{
     addr::Ip6,
     connection::ConnectionKey,
@@ -28,12 +33,6 @@ static POLICY_RULES: LpmTrie<RuleKey, u64, { RULES_MAX }> = LpmTrie::new();
 /// 0 -> a number that the agent raises after each change.
 #[btf_map]
 static POLICY_EPOCH: Array<u32, 1> = Array::new();
-/// Allowed flows. Written by the programs; full: the least recently used is evaluated again.
-#[btf_map]
-static POLICY_FLOWS4: LruHashMap<PolicyFlowKey, PolicyFlow, 1024> = LruHashMap::new();
-#[btf_map]
-static POLICY_FLOWS6: LruHashMap<PolicyFlowKey<Ip6>, PolicyFlow, 1024> = LruHashMap::new();
-
 /// 0 -> what `policy_decide` leaves for `policy_check`.
 #[btf_map]
 static POLICY_VERDICT: PerCpuArray<[u32; 2], 1> = PerCpuArray::new();
@@ -45,12 +44,15 @@ impl PolicyFlows<V4> for Maps {
     }
     #[inline(always)]
     fn policy_flow(&self, key: &PolicyFlowKey) -> Option<PolicyFlow> {
-        // SAFETY: copied at once.
-        unsafe { POLICY_FLOWS4.get(key) }.copied()
+        flow_table::get::<Allowed<V4>>(key).map(|entry| entry.0)
     }
     #[inline(always)]
     fn set_policy_flow(&self, key: &PolicyFlowKey, entry: &PolicyFlow) -> bool {
-        remember(&POLICY_FLOWS4, key, entry)
+        flow_table::set(key, &Allowed::<V4>(*entry, PhantomData))
+    }
+    #[inline(always)]
+    fn update_policy_flow(&self, key: &PolicyFlowKey, entry: &PolicyFlow) {
+        flow_table::update(key, &Allowed::<V4>(*entry, PhantomData));
     }
     #[inline(always)]
     fn cached_flow(&self, key: &PolicyFlowKey, epoch: u32) -> Option<u32> {
@@ -71,12 +73,15 @@ impl PolicyFlows<V6> for Maps {
     }
     #[inline(always)]
     fn policy_flow(&self, key: &PolicyFlowKey<Ip6>) -> Option<PolicyFlow> {
-        // SAFETY: copied at once.
-        unsafe { POLICY_FLOWS6.get(key) }.copied()
+        flow_table::get::<Allowed<V6>>(key).map(|entry| entry.0)
     }
     #[inline(always)]
     fn set_policy_flow(&self, key: &PolicyFlowKey<Ip6>, entry: &PolicyFlow) -> bool {
-        remember(&POLICY_FLOWS6, key, entry)
+        flow_table::set(key, &Allowed::<V6>(*entry, PhantomData))
+    }
+    #[inline(always)]
+    fn update_policy_flow(&self, key: &PolicyFlowKey<Ip6>, entry: &PolicyFlow) {
+        flow_table::update(key, &Allowed::<V6>(*entry, PhantomData));
     }
     #[inline(always)]
     fn cached_flow(&self, key: &PolicyFlowKey<Ip6>, epoch: u32) -> Option<u32> {

@@ -4,6 +4,7 @@ use remuda_abi::{
     addr::PROTO_TCP,
     flow::{CONNTRACK_UNANSWERED, Conntrack, FlowState, VipFlow, is_expired},
     hash::flow_hash,
+    netpolicy::{FLOW_CLOSED, FLOW_ESTABLISHED, FLOW_IDLE_TICKS, FLOW_PUBLISHED, PolicyFlow},
 };
 
 /// How many slots a new flow may examine. If one port fills its share, another port still finds a slot in all but 1 of
@@ -100,14 +101,37 @@ impl Worth {
         Worth::of_tcp(entry.flow_state(), idle_ticks, open)
     }
 
+    /// An open connection is the last resort, so a new flow always has room. Its sockets then restore the entry.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    pub fn of_policy_flow(proto: u32, entry: &PolicyFlow, now: u32) -> Worth {
+        if entry.is_removable(proto, now) {
+            return Worth::FREE;
+        }
+        let idle_ticks = now.wrapping_sub(entry.seen_tick) as i32;
+        let (is_tcp, closed) = (proto == u32::from(PROTO_TCP), entry.flags & FLOW_CLOSED);
+        // The replies to an outside client bypass policy, so only its own FIN is seen.
+        let is_closed = (closed == FLOW_CLOSED) | ((closed != 0) & (entry.flags & FLOW_PUBLISHED != 0));
+        let kind = match () {
+            () if is_closed | (!is_tcp & (idle_ticks > FLOW_IDLE_TICKS as i32)) => return Worth::of_closed(idle_ticks),
+            () if entry.flags & FLOW_ESTABLISHED == 0 => HALF_OPEN,
+            () if idle_ticks > IDLE_TICKS => ABANDONED,
+            () if !is_tcp | (closed != 0) => UDP_STREAM,
+            () => LAST_RESORT,
+        };
+        Worth::new(kind, idle_ticks)
+    }
+
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn of_closed(idle_ticks: i32) -> Worth {
+        Worth::new(if idle_ticks > 1 { CLOSED } else { JUST_CLOSED }, idle_ticks)
+    }
+
     /// `open` applies if the connection is open. A client that has sent its FIN may still wait for the response.
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn of_tcp(state: u8, idle_ticks: i32, open: Worth) -> Worth {
         match state {
             _ if state == FlowState::Established as u8 || state == FlowState::ClientDone as u8 => open,
-            _ if state == FlowState::Closed as u8 => {
-                Worth::new(if idle_ticks > 1 { CLOSED } else { JUST_CLOSED }, idle_ticks)
-            }
+            _ if state == FlowState::Closed as u8 => Worth::of_closed(idle_ticks),
             _ if state == FlowState::BackendDone as u8 => Worth::new(FINISHING, idle_ticks),
             _ => Worth::new(HALF_OPEN, idle_ticks),
         }
@@ -174,6 +198,26 @@ mod tests {
         };
         assert_eq!(worth(6_000), Worth::OPEN);
         assert!(worth(7_000).yields_after(LAST_RESORT) && !worth(7_000).yields_after(UDP_STREAM));
+    }
+
+    #[test]
+    fn policy_evicts_ended_flows_and_those_of_older_builds_before_live_ones() {
+        use remuda_abi::netpolicy::FLOW_FIN;
+        let worths = [
+            (PROTO_TCP, FLOW_ESTABLISHED | FLOW_CLOSED, 4_000),
+            (PROTO_UDP, FLOW_ESTABLISHED, 200),
+            (PROTO_TCP, FLOW_ESTABLISHED | FLOW_CLOSED, 10),
+            (PROTO_TCP, FLOW_ESTABLISHED | FLOW_FIN | FLOW_PUBLISHED, 5),
+            (PROTO_TCP, 0, 0),
+            (PROTO_TCP, FLOW_ESTABLISHED, 7_000),
+            (PROTO_UDP, FLOW_ESTABLISHED, 100),
+            (PROTO_TCP, FLOW_ESTABLISHED | FLOW_FIN, 10),
+            (PROTO_TCP, FLOW_ESTABLISHED, 6_000),
+        ]
+        .map(|(proto, flags, idle_ticks)| {
+            Worth::of_policy_flow(proto.into(), &PolicyFlow { epoch: 1, seen_tick: NOW - idle_ticks, flags }, NOW)
+        });
+        assert!(worths.is_sorted_by(|a, b| a < b) && worths[0] == Worth::FREE, "{worths:?}");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::{
     },
     packet::{
         hook::Hook,
-        parse::Flow,
+        parse::{self, Flow},
         verdict::{Stop, Verdict},
         width::Width,
     },
@@ -25,7 +25,7 @@ use remuda_abi::{
     addr::Mac,
     counter::{Counter, DropReason},
     host::Host,
-    netpolicy::{FLOW_PUBLISHED, FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey},
+    netpolicy::{FLOW_ESTABLISHED, FLOW_PUBLISHED, FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey},
     tunnel::{Kind, Label},
 };
 
@@ -43,9 +43,13 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
             }
         } else {
             let (key, side) = flow::key_of(&flow);
-            let flags = match PolicyFlows::<W>::cached_flow(t, &key, epoch) {
+            let progress = flow::progress(parse::segment(p, &flow)?.flags, side);
+            // A segment that opens or closes a connection must reach its entry.
+            let cached =
+                if progress == FLOW_ESTABLISHED { PolicyFlows::<W>::cached_flow(t, &key, epoch) } else { None };
+            let flags = match cached {
                 Some(flags) => flags,
-                None => stored::<W, T>(t, &key, epoch).ok_or(decide)?,
+                None => stored::<W, T>(t, &key, epoch, progress).ok_or(decide)?,
             };
             if flags & (FLOW_PUBLISHED | FLOW_SECOND_IS_CLIENT) == FLOW_PUBLISHED | side {
                 note |= PUBLISHED;
@@ -59,18 +63,24 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
 
 /// The flags of a flow that is allowed in this epoch and has not expired. The flow is marked as used, and cached.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn stored<W: Width, T: TablesOf<W> + PolicyFlows<W>>(t: &T, key: &PolicyFlowKey<W::Addr>, epoch: u32) -> Option<u32> {
+fn stored<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
+    t: &T,
+    key: &PolicyFlowKey<W::Addr>,
+    epoch: u32,
+    progress: u32,
+) -> Option<u32> {
     let entry = PolicyFlows::<W>::policy_flow(t, key).filter(|entry| entry.epoch == epoch)?;
-    let now_tick = t.policy_tick();
-    if entry.seen_tick != now_tick {
-        if !flow::is_alive(&entry, key.proto as u8, now_tick) {
+    let (seen_tick, flags) = (t.policy_tick(), entry.flags | progress);
+    if (entry.seen_tick != seen_tick) | (entry.flags != flags) {
+        if !flow::is_alive(&entry, key.proto as u8, seen_tick) {
             return None;
         }
-        // The entry exists, and a failure only lets it expire earlier.
-        let _ = PolicyFlows::<W>::set_policy_flow(t, key, &PolicyFlow { seen_tick: now_tick, ..entry });
+        PolicyFlows::<W>::update_policy_flow(t, key, &PolicyFlow { epoch, seen_tick, flags });
     }
-    PolicyFlows::<W>::cache_flow(t, key, epoch, entry.flags);
-    Some(entry.flags)
+    if progress == FLOW_ESTABLISHED {
+        PolicyFlows::<W>::cache_flow(t, key, epoch, flags);
+    }
+    Some(flags)
 }
 
 /// Does what the main program would have done without policy.

@@ -42,6 +42,7 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
     }
     // ORDER: the epoch is read before the rules, so a decision by old rules is never stored with the new epoch.
     let (epoch, now_tick) = (t.policy_epoch(), t.policy_tick());
+    let tcp_flags = parse::opaque(p, parse::segment(p, &flow)?.flags.into()) as u8;
     let is_opening = flow::is_opening(p, &flow)?;
     let (key, side) = flow::key_of(&flow);
     let (mut is_known, mut is_reply, mut is_published) = (false, false, p.note() & PUBLISHED != 0);
@@ -50,7 +51,8 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
         && flow::is_alive(&entry, flow.ip.proto, now_tick)
     {
         if entry.flags & FLOW_HOST_SOCKET != 0 {
-            flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags: entry.flags });
+            let flags = entry.flags | flow::progress(tcp_flags, side);
+            PolicyFlows::<W>::update_policy_flow(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
             return pass::<W, H>(p, 0);
         }
         is_known = true;
@@ -59,7 +61,8 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
     }
     // VERIFIER: these flows leave early. A flag that lived through the rules would double the work before Linux 7.
     if is_from_host_socket(p, t, &flow, !is_reply & (is_known | is_opening | is_from_client(&flow))) {
-        flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags: side | FLOW_HOST_SOCKET });
+        let flags = side | FLOW_HOST_SOCKET | flow::progress(tcp_flags, side);
+        flow::store::<W, T>(t, &key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
         return pass::<W, H>(p, 0);
     }
     // The entry of an open connection was evicted, or the connection is older than the policy.
@@ -73,6 +76,7 @@ pub(crate) fn run<W: Width, H: Hook, T: TablesOf<W> + PolicyFlows<W>>(p: &mut H,
         connection,
         key,
         side,
+        tcp_flags,
         epoch,
         now_tick,
         is_known,
@@ -91,6 +95,7 @@ pub struct Undecided<W: Width> {
     connection: Connection<W>,
     key: PolicyFlowKey<W::Addr>,
     side: u32,
+    tcp_flags: u8,
     epoch: u32,
     now_tick: u32,
     is_known: bool,
@@ -134,7 +139,9 @@ impl<W: Width, T: TablesOf<W> + PolicyFlows<W>> Parsed<T> for Undecided<W> {
         // A reply must not make its sender the client of the flow.
         let is_misleading = is_lost & !is_reply & is_from_server(flow);
         if !(is_misleading | is_ping | outcome.is_dns) {
-            let flags = (side ^ u32::from(is_reply)) | (u32::from(outcome.is_published) * FLOW_PUBLISHED);
+            let mut flags = (side ^ u32::from(is_reply)) | (u32::from(outcome.is_published) * FLOW_PUBLISHED);
+            // One datagram establishes nothing.
+            flags |= flow::progress(self.tcp_flags, side) * u32::from(is_known | (flow.ip.proto == PROTO_TCP));
             flow::store::<W, T>(t, key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
             if is_opening & (flow.ip.proto == PROTO_TCP) & outcome.is_repeatable() {
                 repeat::offer(p, t, epoch, outcome.is_client_local);

@@ -3,7 +3,7 @@
 use crate::{
     conntrack::fragment,
     packet::{
-        ETH_BYTES, IcmpHeader, Packet, TCP_ACK, TCP_SYN,
+        ETH_BYTES, IcmpHeader, Packet, TCP_ACK, TCP_FIN, TCP_RST, TCP_SYN,
         hook::Hook,
         parse::{self, Flow},
         width::Width,
@@ -13,7 +13,9 @@ use crate::{
 use remuda_abi::{
     addr::PROTO_TCP,
     counter::{Counter, DropReason},
-    netpolicy::{FLOW_IDLE_TICKS, FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey},
+    netpolicy::{
+        FLOW_CLOSED, FLOW_ESTABLISHED, FLOW_FIN, FLOW_IDLE_TICKS, FLOW_SECOND_IS_CLIENT, PolicyFlow, PolicyFlowKey,
+    },
 };
 
 /// Parses a packet that an earlier program has validated. A later fragment gets the ports of the first.
@@ -47,6 +49,16 @@ pub(super) fn is_opening<W: Width, H: Hook>(p: &H, flow: &Flow<W>) -> Result<boo
         return Ok(p.at::<IcmpHeader>(flow.l4)?.kind != W::MESSAGES.echo_reply);
     }
     Ok(parse::segment(p, flow)?.flags & (TCP_SYN | TCP_ACK) == TCP_SYN)
+}
+
+/// The flags that a packet adds to the entry of its flow. `side` is that of [`key_of`].
+///
+/// VERIFIER: arithmetic, because each branch would repeat the rest of the program.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(super) fn progress(tcp_flags: u8, side: u32) -> u32 {
+    let flags = u32::from(tcp_flags & (TCP_FIN | TCP_SYN | TCP_RST));
+    let (fin, reset, plain) = (flags & u32::from(TCP_FIN), flags / u32::from(TCP_RST), flags.wrapping_sub(1) >> 31);
+    (fin * FLOW_FIN) << side | (reset * FLOW_CLOSED) | (plain * FLOW_ESTABLISHED)
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]

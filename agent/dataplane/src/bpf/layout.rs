@@ -82,7 +82,7 @@ pub(crate) enum Fate {
 }
 
 pub(crate) fn fate(found: Layout, wanted: Layout) -> Fate {
-    // The conntrack tables were LRU maps before ABI 17.
+    // The flow tables were LRU maps before ABI 17.
     let is_same_kind = found.kind == wanted.kind || (found.kind, wanted.kind) == (MapType::LruHash, MapType::Hash);
     let is_same_key = is_same_kind && found.key_bytes == wanted.key_bytes;
     match wanted.kind {

@@ -75,8 +75,8 @@ impl Takeover {
     /// Adds flows that began in the old maps until their programs were replaced, and lets the old maps go.
     pub(crate) fn finish(self) -> Result<(), KernelError> {
         let is_of_flows = |change: &&Change| {
-            let is_conntrack = FLOW_MAPS.contains(&change.name) || FLOW_MAPS6.contains(&change.name);
-            (is_conntrack || change.wanted.kind == MapType::LruHash)
+            let tables = [&FLOW_MAPS[..], &FLOW_MAPS6, &[map::POLICY_FLOWS4, map::POLICY_FLOWS6]].concat();
+            (tables.contains(&change.name) || change.wanted.kind == MapType::LruHash)
                 && fate(change.found, change.wanted) == Fate::Copied
         };
         self.changes.iter().filter(is_of_flows).for_each(|change| self.tell(change, BPF_NOEXIST));

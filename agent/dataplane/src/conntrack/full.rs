@@ -1,7 +1,7 @@
 //! Reports a conntrack table that has no room for new flows.
 
 use remuda_abi::flow::tick;
-use remuda_abi::flow_table::{FIRST_OF_IPV6, TABLES, Usage, VIPFLOWS};
+use remuda_abi::flow_table::{FIRST_OF_IPV6, POLICY_FLOWS, TABLES, Usage, VIPFLOWS};
 use remuda_sys::clock::boot_ns;
 
 use crate::Kernel;
@@ -30,6 +30,7 @@ fn problem(table: u32, usage: &Usage, now: u32) -> Option<String> {
     let family = if table < FIRST_OF_IPV6 { "IPv4" } else { "IPv6" };
     let failing = match table % FIRST_OF_IPV6 {
         VIPFLOWS => "from virtual machines and raw sockets to VIPs".to_owned(),
+        POLICY_FLOWS => "under network policy".to_owned(),
         _ => format!("to port {}", usage.full_owner),
     };
     Some(format!(

@@ -1,14 +1,18 @@
 //! Forgetting flows whose time is over. Nothing waits for it: the programs believe no such entry.
 
-use aya::maps::{IterableMap, MapData, MapError};
+use aya::maps::{HashMap, IterableMap, Map, MapData, MapError};
+use remuda_abi::addr::Ip6;
 use remuda_abi::flow::{Conntrack, FlowKey, KEY_ORIGINAL, KEY_REPLY, Original, is_expired, tick};
+use remuda_abi::names::map;
+use remuda_abi::netpolicy::{HOST_POLICY, PolicyFlow, PolicyFlowKey};
 use remuda_abi::plain::Plain;
-use remuda_sys::clock::boot_ns;
+use remuda_sys::clock::{boot_ns, monotonic_ns};
 
 use super::flows::Flows;
 use crate::bpf::entries::gone;
 use crate::bpf::maps::Maps;
 use crate::bpf::maps::Raw;
+use crate::bpf::pins::Pins;
 use crate::bpf::{self, Place};
 use crate::error::{Attempt, KernelError};
 
@@ -20,6 +24,8 @@ pub(crate) struct Reaper {
     published6: [Place; 2],
     vipflows4: Place,
     vipflows6: Place,
+    policy4: Place,
+    policy6: Place,
 }
 
 /// Parts a table is looked through in, and the smallest part: the kernel gives whole buckets.
@@ -27,13 +33,28 @@ const REAP_PARTS: u32 = 64;
 const REAP_MIN: u32 = 1024;
 
 /// See [`crate::Kernel::reap_flows`].
-pub(crate) fn reap(maps: &mut Maps, reaper: &mut Reaper) -> Result<usize, KernelError> {
+pub(crate) fn reap(maps: &mut Maps, pins: &Pins, reaper: &mut Reaper) -> Result<usize, KernelError> {
     let now = tick(boot_ns());
     let published = take_published(&mut maps.conntrack4, &mut maps.originals4, &mut reaper.published4, now)?
         + take_published(&mut maps.conntrack6, &mut maps.originals6, &mut reaper.published6, now)?;
     let vips = take(&mut maps.vipflows4, &mut reaper.vipflows4, |key, entry| entry.is_removable(key.proto, now))?.len()
         + take(&mut maps.vipflows6, &mut reaper.vipflows6, |key, entry| entry.is_removable(key.proto, now))?.len();
-    Ok(published + vips)
+    let mut allowed = 0;
+    if maps.host()?.flags & HOST_POLICY != 0 {
+        allowed += take_allowed::<u32>(pins, map::POLICY_FLOWS4, &mut reaper.policy4)?;
+        allowed += take_allowed::<Ip6>(pins, map::POLICY_FLOWS6, &mut reaper.policy6)?;
+    }
+    Ok(published + vips + allowed)
+}
+
+/// Removes the ended flows of network policy. Their map is opened each time, because it is replaced when it is first needed.
+fn take_allowed<A>(pins: &Pins, name: &str, place: &mut Place) -> Result<usize, KernelError>
+where
+    PolicyFlowKey<A>: Plain,
+{
+    let mut table = Map::HashMap(MapData::from_pin(pins.map(name)).attempt(what)?).try_into().attempt(what)?;
+    let now = tick(monotonic_ns());
+    Ok(take(&mut table, place, |key: &PolicyFlowKey<A>, flow: &PolicyFlow| flow.is_removable(key.proto, now))?.len())
 }
 
 /// Removes expired conntrack entries and their index entries. The index has no other way to make room.
@@ -87,17 +108,14 @@ where
 }
 
 /// Removes what is over from the next part of a table, and returns it.
-fn take<A, V: Plain>(
-    table: &mut Flows<A, V>,
+fn take<K: Plain, V: Plain>(
+    table: &mut HashMap<MapData, Raw<K>, Raw<V>>,
     place: &mut Place,
-    is_over: impl Fn(&FlowKey<A>, &V) -> bool,
-) -> Result<Vec<(FlowKey<A>, V)>, KernelError>
-where
-    FlowKey<A>: Plain,
-{
+    is_over: impl Fn(&K, &V) -> bool,
+) -> Result<Vec<(K, V)>, KernelError> {
     let map: &MapData = table.map();
     let count = (map.info().attempt(what)?.max_entries() / REAP_PARTS).max(REAP_MIN);
-    let (entries, next) = bpf::read_batch::<Raw<FlowKey<A>>, Raw<V>>(map.fd(), *place, count).attempt(what)?;
+    let (entries, next) = bpf::read_batch::<Raw<K>, Raw<V>>(map.fd(), *place, count).attempt(what)?;
     *place = next.unwrap_or_default();
     let mut over = Vec::new();
     for (key, entry) in entries {

@@ -9,6 +9,7 @@ use remuda_agent_model::netpolicy::{Entry, dns_name_matches};
 
 /// An address is allowed for at least this long after DNS returned it or a flow used it, because many clients ignore TTLs.
 pub(super) const LIFETIME_MIN_S: u64 = 3600;
+const _: () = assert!(LIFETIME_MIN_S <= remuda_abi::netpolicy::FLOW_KEPT_TICKS as u64);
 /// A longer TTL is cut to this, as in the DNS server's cache.
 const LIFETIME_MAX_S: u64 = 86_400;
 /// An expiry time is written again only when it has moved by this much.

@@ -21,7 +21,7 @@ use remuda_abi::netpolicy::{
 };
 use remuda_agent_model::netpolicy::{Entry, HostPolicy, Table};
 use remuda_agent_model::shelf::Shelf;
-use remuda_sys::clock::boot_ns;
+use remuda_sys::clock::{boot_ns, monotonic_ns};
 
 use super::names::{Change, LIFETIME_MIN_S, Learned};
 use super::open;
@@ -276,14 +276,6 @@ pub(super) fn wait_for_programs() {
 
 fn now_s() -> u64 {
     boot_ns() / 1_000_000_000
-}
-
-/// The clock of [`PolicyFlow::seen_tick`].
-fn monotonic_ns() -> u64 {
-    let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `now` lives across the call, which cannot fail for this clock.
-    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut now) };
-    now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 
 fn rejected(map: &'static str, cause: io::Error) -> KernelError {

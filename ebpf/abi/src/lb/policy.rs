@@ -20,6 +20,9 @@ plain!(AffinityKey = 12 / 4);
 
 pub const CLIENT_INSIDE: u8 = 1;
 
+/// The size of map AFFINITY.
+pub const AFFINITIES_MAX: u32 = 16_384;
+
 /// The backend that client has. Written by the programs; the agent deletes what points to a backend that left.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use aya::{
 use remuda_abi::{
     addr::GATEWAY_MAC,
     counter::Counter,
+    flow_table::chunks,
     names::{global, program},
     netpolicy::cache_sets,
 };
@@ -63,8 +64,9 @@ struct Bench {
 impl Bench {
     fn load(path: &std::ffi::OsStr) -> Bench {
         let sets = cache_sets(CAPACITY);
-        let sizes = [(map::POLICY_FLOWS4, CAPACITY), (map::POLICY_CACHE4, sets)];
-        let mut d = Datapath::try_load(&sizes, &[(global::POLICY_CACHE_MASK, sets - 1)]).unwrap();
+        let sizes = [(map::POLICY_FLOWS4, CAPACITY), (map::FLOW_SLOTS4, chunks(CAPACITY)), (map::POLICY_CACHE4, sets)];
+        let globals = [(global::POLICY_CACHE_MASK, sets - 1), (global::FLOW_CAPACITY, CAPACITY)];
+        let mut d = Datapath::try_load(&sizes, &globals).unwrap();
         // Delivery writes the gateway's MAC as the source, and the next repeat starts from that packet.
         d.model.endpoints.get_mut(&d.at.c1).unwrap().mac = GATEWAY_MAC;
         d.write_tables().unwrap();

@@ -2,6 +2,7 @@
 
 mod cache;
 mod cost;
+mod eviction;
 mod flows;
 mod forwarded;
 mod many_flows;

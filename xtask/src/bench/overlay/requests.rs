@@ -168,10 +168,9 @@ fn check_denied(pairs: &Pairs) -> Result<()> {
 fn check_features(host: &Host, is_on: bool) -> Result<()> {
     let open = |name: &str| MapData::from_pin(host.maps.join(name)).with_context(|| format!("opening map {name}"));
     let settings = Array::<_, Raw<Settings>>::try_from(Map::Array(open(map::HOST)?))?.get(&0, 0)?.0;
-    let flows4: HashMap<_, Raw<PolicyFlowKey>, Raw<PolicyFlow>> =
-        Map::LruHashMap(open(map::POLICY_FLOWS4)?).try_into()?;
+    let flows4: HashMap<_, Raw<PolicyFlowKey>, Raw<PolicyFlow>> = Map::HashMap(open(map::POLICY_FLOWS4)?).try_into()?;
     let flows6: HashMap<_, Raw<PolicyFlowKey<Ip6>>, Raw<PolicyFlow>> =
-        Map::LruHashMap(open(map::POLICY_FLOWS6)?).try_into()?;
+        Map::HashMap(open(map::POLICY_FLOWS6)?).try_into()?;
     let watched: HashMap<_, u32, Raw<Outcomes>> = Map::HashMap(open(map::WATCHED)?).try_into()?;
     let ejects = watched.iter().flatten().any(|(_, watch)| watch.0.flags & WATCH_EJECT != 0);
     for (feature, is_found) in [

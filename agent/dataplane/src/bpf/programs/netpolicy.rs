@@ -67,7 +67,7 @@ impl Programs {
     }
 
     pub(super) fn allocate(&mut self, name: &'static str, entries: u32) -> Result<(), KernelError> {
-        let Some(Map::HashMap(idle) | Map::LruHashMap(idle) | Map::Array(idle)) = self.ebpf.map(name) else {
+        let Some(Map::HashMap(idle) | Map::Array(idle)) = self.ebpf.map(name) else {
             return Err(KernelError::Unusable(format!("the embedded eBPF object has no map {name}")));
         };
         capacity::replace_idle(name, idle, &self.pins, &mut self.pinned, entries)
