@@ -10,6 +10,7 @@ mod host_entry;
 pub(crate) mod layout;
 pub(crate) mod mapped;
 pub mod maps;
+pub(crate) mod on_demand;
 pub(crate) mod pins;
 pub mod programs;
 mod resets;

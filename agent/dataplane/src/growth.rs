@@ -1,10 +1,11 @@
-//! Enlarges the maps of published ports while the agent runs, so that a host allocates only about the memory that they need.
+//! Enlarges the maps of frontends while the agent runs, so that a host allocates only about the memory that they need.
 
 use std::collections::BTreeSet;
 
 use remuda_abi::names::map;
 use remuda_agent_model::action::Frontend;
 
+use crate::bpf::on_demand::Feature;
 use crate::bpf::{self, capacity, ring_map};
 use crate::error::Attempt;
 use crate::lb::balance::{self, Results};
@@ -26,12 +27,14 @@ impl Kernel {
             };
             return Ok(frontends.iter().map(&mut put).collect());
         }
-        if let Err(error) = self.prepare_handovers(frontends) {
-            let mut put = |frontend: &&Frontend| match frontend.settings.port_handover {
-                None => self.put_frontends(&[frontend])?.into_iter().collect(),
-                Some(_) => Err(KernelError::Unusable(error.to_string())),
-            };
-            return Ok(frontends.iter().map(&mut put).collect());
+        for feature in Feature::ALL {
+            if let Err(error) = self.prepare(feature, frontends) {
+                let mut put = |frontend: &&Frontend| match feature.is_used_by(frontend) {
+                    false => self.put_frontends(&[frontend])?.into_iter().collect(),
+                    true => Err(KernelError::Unusable(error.to_string())),
+                };
+                return Ok(frontends.iter().map(&mut put).collect());
+            }
         }
         let results = balance::put_frontends(&mut self.lb(), frontends)?;
         balance::retry_without_room(frontends, results, |waiting| {
@@ -44,14 +47,15 @@ impl Kernel {
         })
     }
 
-    fn prepare_handovers(&mut self, frontends: &[&Frontend]) -> Result<(), KernelError> {
-        if self.has_handover_maps || frontends.iter().all(|frontend| frontend.settings.port_handover.is_none()) {
+    /// Allocates the maps of a feature for the first frontend that uses it.
+    fn prepare(&mut self, feature: Feature, frontends: &[&Frontend]) -> Result<(), KernelError> {
+        if self.allocated.contains(&feature) || !frontends.iter().any(|frontend| feature.is_used_by(frontend)) {
             return Ok(());
         }
         self.seen = None;
-        self.programs.serve_handovers(&self.maps)?;
+        self.programs.serve_feature(feature, &self.maps)?;
         self.renew_filters()?;
-        self.has_handover_maps = true;
+        self.allocated.push(feature);
         Ok(())
     }
 

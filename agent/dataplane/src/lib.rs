@@ -55,6 +55,7 @@ use remuda_sys::machine;
 use self::bpf::capacity;
 pub use self::bpf::layout::running_abi;
 use self::bpf::maps::Maps;
+use self::bpf::on_demand::Feature;
 use self::bpf::pins::Pins;
 pub use self::bpf::pins::watch_pins;
 use self::bpf::programs::Programs;
@@ -144,8 +145,8 @@ pub struct Kernel {
     reaper: Reaper,
     /// A larger map RINGS is pinned, and some programs still read the previous one.
     has_stale_rings: bool,
-    /// The programs are known to use the full-size maps of port handovers.
-    has_handover_maps: bool,
+    /// The features whose full-size maps the programs use.
+    allocated: Vec<Feature>,
     /// Opened on first use.
     policy: Option<std::sync::Arc<PolicyMaps>>,
 }
@@ -172,6 +173,7 @@ impl Kernel {
         let netlink = Netlink::open().attempt(|| "open a netlink socket")?;
         let ways = ways::adopt(&maps);
         own::adopt(&mut maps, options.node_id)?;
+        let allocated = Feature::ALL.into_iter().filter(|feature| feature.is_allocated(&pins)).collect();
         let mut kernel = Kernel {
             node_id: options.node_id,
             options_uplinks: options.uplinks,
@@ -192,7 +194,7 @@ impl Kernel {
             ways,
             reaper: Reaper::default(),
             has_stale_rings: false,
-            has_handover_maps: false,
+            allocated,
             policy: None,
         };
         kernel.renew_filters()?;

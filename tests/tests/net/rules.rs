@@ -111,6 +111,7 @@ fn xdp_keeps_a_client_with_its_container_but_never_with_one_that_has_left_the_se
     let (pair, _first) = published(91, Xdp::Native)?;
     let _second = Mirror::start(&pair.container(2, 2), "h2c2", ([0, 0, 0, 0], PORT).into())?;
     let by_source = FrontendSettings { policy: Policy::Source, affinity_s: 600, ..<_>::default() };
+    assert_eq!(lines(&pair, map::CLIENTS)?.len(), 1, "the map is allocated before any frontend uses it");
     // Whichever of the two its address leads to.
     for n in [2, 1] {
         for containers in [&[n][..], &[1, 2]] {

@@ -3,12 +3,12 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
-use aya::maps::{IterableMap, MapData, MapInfo};
+use aya::maps::{IterableMap, MapData};
 use remuda_abi::flow_table::chunks;
-use remuda_abi::handover::{HANDOVER_MAX, HANDOVER_OPEN_MAX};
 use remuda_abi::names::map;
 
 use super::maps::Maps;
+use super::on_demand::{Feature, IDLE};
 use super::pins::{Pinned, Pins};
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
@@ -17,23 +17,12 @@ use crate::error::{Attempt, KernelError};
 pub(crate) const FLOW_MAPS: [&str; 3] = [map::CONNTRACK4, map::ORIGINALS4, map::VIPFLOWS4];
 /// ... of IPv6: of [`IDLE`] size until the fleet has a prefix, because their buckets are allocated at once.
 pub(crate) const FLOW_MAPS6: [&str; 3] = [map::CONNTRACK6, map::ORIGINALS6, map::VIPFLOWS6];
-pub(crate) const IDLE: u32 = 1;
 
 /// The conntrack tables and their slots, each with its size.
 pub(crate) fn sizes(flows: u32, has_v6: bool) -> impl Iterator<Item = (&'static str, u32)> {
     let (flows6, chunks6) = if has_v6 { (flows, chunks(flows)) } else { (IDLE, IDLE) };
     let tables = [FLOW_MAPS.map(|name| (name, flows)), FLOW_MAPS6.map(|name| (name, flows6))];
     tables.into_iter().flatten().chain([(map::FLOW_SLOTS4, chunks(flows)), (map::FLOW_SLOTS6, chunks6)])
-}
-
-/// The maps of port handovers, each with the size that it gets for the first one.
-pub(crate) const HANDOVER_MAPS: [(&str, u32); 2] =
-    [(map::HANDOVER_OPEN, HANDOVER_OPEN_MAX as u32), (map::HANDOVER, HANDOVER_MAX as u32)];
-
-/// Their sizes at a start. Once allocated, they stay.
-pub(crate) fn handover_sizes(pins: &Pins) -> [(&'static str, u32); 2] {
-    let is_allocated = MapInfo::from_pin(pins.map(map::HANDOVER)).is_ok_and(|info| info.max_entries() > IDLE);
-    HANDOVER_MAPS.map(|(name, entries)| (name, if is_allocated { entries } else { IDLE }))
 }
 
 /// Puts maps for so many flows in the place of the idle ones. To be called before programs that use them are loaded.
@@ -50,7 +39,7 @@ pub(crate) fn replace_idle(
     pinned: &mut Pinned,
     entries: u32,
 ) -> Result<(), KernelError> {
-    let has_fixed_size = HANDOVER_MAPS.iter().any(|(fixed, _)| *fixed == name);
+    let has_fixed_size = Feature::ALL.into_iter().flat_map(Feature::sizes).any(|(fixed, _)| fixed == name);
     let hint = if has_fixed_size { "" } else { " (set the size with `--conntrack-max`)" };
     let what = || format!("allocate map {name} with {entries} entries{hint}");
     let info = idle.info().attempt(what)?;

@@ -41,6 +41,7 @@ use self::variants::{l3_variant, variant_for};
 use super::capacity;
 use super::decision_log::{self, DecisionLog};
 use super::maps::{Maps, open};
+use super::on_demand::{Feature, IDLE};
 use super::pins::{Pinned, Pins};
 use super::takeover::Takeover;
 use super::{layout, pins, ring_map};
@@ -123,13 +124,14 @@ impl Programs {
             resize(map::AYA_LOGS, decision_log::BUFFER_BYTES);
         }
         let has_v6 = has_pinned_ipv6(pins);
-        for (name, entries) in capacity::sizes(flows, has_v6).chain(capacity::handover_sizes(pins)) {
+        let on_demand = Feature::ALL.into_iter().flat_map(|feature| feature.sizes_at_start(pins));
+        for (name, entries) in capacity::sizes(flows, has_v6).chain(on_demand) {
             resize(name, entries);
         }
         let has_policy = netpolicy::is_enforced(pins);
         for (is_v6, is_used) in [(false, has_policy), (true, has_policy && has_v6)] {
             for (name, entries) in netpolicy::flow_maps(is_v6, flows) {
-                resize(name, if is_used { entries } else { capacity::IDLE });
+                resize(name, if is_used { entries } else { IDLE });
             }
         }
         let takeover = Takeover::begin(&mut loader, pins, &layouts)?;
@@ -225,10 +227,10 @@ impl Programs {
         if self.has_policy { self.serve_policy() } else { Ok(()) }
     }
 
-    /// To be called before a frontend starts a port handover. It can be repeated after an error.
-    pub(crate) fn serve_handovers(&mut self, maps: &Maps) -> Result<(), KernelError> {
-        for ((name, entries), idle) in capacity::HANDOVER_MAPS.into_iter().zip(&maps.handover) {
-            capacity::replace_idle(name, aya::maps::IterableMap::map(idle), &self.pins, &mut self.pinned, entries)?;
+    /// To be called before a frontend uses the feature. It can be repeated after an error.
+    pub(crate) fn serve_feature(&mut self, feature: Feature, maps: &Maps) -> Result<(), KernelError> {
+        for ((name, entries), idle) in feature.sizes().into_iter().zip(feature.maps(maps)) {
+            capacity::replace_idle(name, idle, &self.pins, &mut self.pinned, entries)?;
         }
         self.reload_stale()
     }

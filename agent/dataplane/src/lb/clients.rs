@@ -130,7 +130,7 @@ pub(super) fn forget(kernel: &mut LbState, was: Option<Former>, now: Option<&Fro
 /// killed may have been here, or one that does not know map CLIENTS, and the ids may be another service's by now.
 pub(crate) fn mend(kernel: &mut LbState) -> Result<(), KernelError> {
     let held = &kernel.balance.held;
-    forget_outside(kernel.maps.clients.map().fd(), |client, backend_id| {
+    forget_allocated(kernel.maps, |client, backend_id| {
         !held.frontend_of_id(client.frontend_id()).is_some_and(|frontend| keepers(frontend).contains(&backend_id))
     })?;
     let asking: BTreeSet<u32> =
@@ -142,6 +142,13 @@ pub(crate) fn mend(kernel: &mut LbState) -> Result<(), KernelError> {
 /// The backends with which clients of this frontend may stay.
 fn keepers(frontend: &Frontend) -> &[u32] {
     if frontend.settings.policy == Policy::Source { &frontend.backends } else { &[] }
+}
+
+/// [`forget_outside`], if the map is in use.
+fn forget_allocated(maps: &Maps, is_stale: impl Fn(ClientKey, u32) -> bool) -> Result<(), KernelError> {
+    let map = maps.clients.map();
+    let is_allocated = map.info().attempt(|| "read the size of map CLIENTS")?.max_entries() == CLIENT_SETS;
+    if is_allocated { forget_outside(map.fd(), is_stale) } else { Ok(()) }
 }
 
 /// Empties the places of map CLIENTS of whose client and backend this is true. Its memory is mapped only meanwhile: it would
@@ -203,7 +210,7 @@ pub(super) fn remove_stale(kernel: &mut LbState) -> Result<(), KernelError> {
     }
     if stale.has_outside() {
         let is_stale = |client: ClientKey, backend_id: u32| stale.contains(client.frontend_id(), None, backend_id);
-        forget_outside(kernel.maps.clients.map().fd(), is_stale)?;
+        forget_allocated(kernel.maps, is_stale)?;
     }
     let entries = kernel.maps.affinity.iter().flatten();
     let is_stale =
