@@ -81,7 +81,8 @@ static LOCALS: HashMap<LocalsKey, u32, 65536, LAZY> = HashMap::new();
 /// nobody remembers leave untranslated.
 #[btf_map]
 static SERVED: HashMap<ServedKey, u32, 65536, LAZY> = HashMap::new();
-/// Reply tuple of an outbound flow whose source port is now published -> 1. Written by the agent; full: the flow breaks.
+/// Reply tuple of an outbound flow whose source port is now published -> 1. An IPv6 address is its ID. Written by the
+/// agent; full: the flow breaks.
 #[btf_map]
 static OUTBOUND4: HashMap<FlowKey, u32, { remuda_abi::frontend::OUTBOUND_MAX }, LAZY> = HashMap::new();
 /// Endpoint id modulo the size -> 1 if it has had per-packet VIP flows. Written by the programs.

@@ -3,7 +3,7 @@
 
 use crate::{
     lb::handover,
-    packet::{ETH_IPV4, parse::Flow, width::Width},
+    packet::{parse::Flow, width::Width},
     tables::Tables,
 };
 use remuda_abi::{
@@ -23,13 +23,11 @@ pub(crate) fn is_for_host<W: Width, T: Tables>(t: &T, vni: u32, frontend: &Front
     if !answers_at::<W>(frontend, flow.ip.dst_be) || handover::is_for_host(t, frontend, flow) {
         return true;
     }
-    // Outbound IPv6 flows use ports that cannot be published.
-    W::ETHER_TYPE == ETH_IPV4
-        && frontend.flags & FRONTEND_OUTBOUND != 0
+    frontend.flags & FRONTEND_OUTBOUND != 0
         && t.is_outbound(&FlowKey {
             vni,
-            src_be: W::fold(flow.ip.src_be),
-            dst_be: W::fold(flow.ip.dst_be),
+            src_be: W::frontend_address(flow.ip.src_be),
+            dst_be: W::frontend_address(flow.ip.dst_be),
             src_port_be: flow.src_port_be(),
             dst_port_be: flow.dst_port_be(),
             proto: flow.ip.proto,

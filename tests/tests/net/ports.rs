@@ -226,14 +226,22 @@ fn the_hosts_input_chain_decides_who_reaches_a_firewalled_port() -> Result<()> {
 
 #[test]
 fn an_outbound_connection_survives_when_its_source_port_is_published() -> Result<()> {
-    let pair = Pair::new(123)?;
+    survives_publishing(Pair::new(123)?, OUTSIDE.into(), underlay(1).into())
+}
+
+#[test]
+fn an_outbound_ipv6_connection_survives_when_its_source_port_is_published() -> Result<()> {
+    survives_publishing(Pair::with_ipv6(126)?, underlay6(100).into(), underlay6(1).into())
+}
+
+fn survives_publishing(pair: Pair, outside: IpAddr, host: IpAddr) -> Result<()> {
     pair.up()?;
-    let _mirror = mirror(&pair, 2, 1)?;
-    let database = SocketAddr::from((OUTSIDE, 5432));
+    let _mirror = Mirror::start(&pair.container(2, 1), "h2c1", (Ipv6Addr::UNSPECIFIED, TARGET).into())?;
+    let database = SocketAddr::from((outside, 5432));
     let listener = netns::inside(&pair.client(), || TcpListener::bind(database))??;
     let mut client = netns::inside(&pair.container(1, 1), || TcpStream::connect_timeout(&database, LIMIT))??;
     let (mut server, from) = listener.accept()?;
-    assert_eq!(from, (underlay(1), client.local_addr()?.port()).into(), "the container's own source port is kept");
+    assert_eq!(from, (host, client.local_addr()?.port()).into(), "the container's own source port is kept");
 
     publish(&pair, from.port(), &FrontendSettings::default())?;
     pair.agent(1, async |mut kernel| kernel.reap_flows())??;
@@ -245,7 +253,8 @@ fn an_outbound_connection_survives_when_its_source_port_is_published() -> Result
     // A new flow from the published port number leaves with another one.
     let outside = netns::inside(&pair.client(), || UdpSocket::bind(database))??;
     outside.set_read_timeout(Some(LIMIT))?;
-    netns::inside(&pair.container(1, 2), || UdpSocket::bind(("0.0.0.0", from.port()))?.send_to(b"?", database))??;
+    let any = if host.is_ipv4() { "0.0.0.0" } else { "::" };
+    netns::inside(&pair.container(1, 2), || UdpSocket::bind((any, from.port()))?.send_to(b"?", database))??;
     assert_ne!(outside.recv_from(&mut [0])?.1.port(), from.port());
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Reads and deletes IPv4 flows in netfilter's conntrack table (ctnetlink).
+//! Reads and deletes flows in netfilter's conntrack table (ctnetlink).
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 use remuda_abi::addr::PROTO_UDP;
 use rtnetlink::packet_core::NLM_F_DUMP;
@@ -20,6 +20,8 @@ const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
 const CTA_IP_V4_DST: u16 = 2;
+const CTA_IP_V6_SRC: u16 = 3;
+const CTA_IP_V6_DST: u16 = 4;
 const CTA_PROTO_NUM: u16 = 1;
 const CTA_PROTO_SRC_PORT: u16 = 2;
 const CTA_PROTO_DST_PORT: u16 = 3;
@@ -32,8 +34,8 @@ const DATAGRAM_BYTES: usize = 1 << 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) protocol: u8,
-    pub(crate) remote: SocketAddrV4,
-    pub(crate) local: SocketAddrV4,
+    pub(crate) remote: SocketAddr,
+    pub(crate) local: SocketAddr,
 }
 
 /// Returns the source-translated flows of the calling thread's network namespace that `is_wanted` selects.
@@ -41,11 +43,11 @@ pub(crate) fn masqueraded(is_wanted: impl Fn(&Reply) -> bool) -> io::Result<Vec<
     dump(&request(), |body| reply_of(body).filter(&is_wanted))
 }
 
-/// Deletes the UDP flows whose original destination `is_wanted` selects. Their next datagram passes the NAT rules again.
+/// Deletes the IPv4 UDP flows whose original destination `is_wanted` selects. Their next datagram passes the NAT rules again.
 pub(crate) fn forget_udp(is_wanted: impl Fn(SocketAddrV4) -> bool) -> io::Result<()> {
     let deletion = |body: &[u8]| {
         let tuple = attribute(body.get(FAMILY_HEADER_BYTES..)?, CTA_TUPLE_ORIG)?;
-        let (protocol, _, to) = parse(tuple)?;
+        let (protocol, _, SocketAddr::V4(to)) = parse(tuple)? else { return None };
         let header = [4 + tuple.len() as u16, CTA_TUPLE_ORIG | libc::NLA_F_NESTED as u16].map(u16::to_ne_bytes);
         (protocol == PROTO_UDP && is_wanted(to)).then(|| [&FAMILY_HEADER[..], header.as_flattened(), tuple].concat())
     };
@@ -74,7 +76,8 @@ fn dump<T>(request: &[u8], select: impl Fn(&[u8]) -> Option<T>) -> io::Result<Ve
 }
 
 fn request() -> Vec<u8> {
-    let mut body = FAMILY_HEADER.to_vec();
+    // AF_UNSPEC selects both families.
+    let mut body = vec![0; FAMILY_HEADER_BYTES];
     for attribute in [CTA_STATUS, CTA_STATUS_MASK] {
         body.extend(8_u16.to_ne_bytes());
         body.extend(attribute.to_ne_bytes());
@@ -94,12 +97,16 @@ fn reply_of(body: &[u8]) -> Option<Reply> {
 }
 
 /// The protocol, source and destination of a tuple.
-fn parse(tuple: &[u8]) -> Option<(u8, SocketAddrV4, SocketAddrV4)> {
+fn parse(tuple: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     let (ips, transport) = (attribute(tuple, CTA_TUPLE_IP)?, attribute(tuple, CTA_TUPLE_PROTO)?);
-    let address = |ip, port| {
-        let ip = Ipv4Addr::from(*attribute(ips, ip)?.first_chunk::<4>()?);
-        Some(SocketAddrV4::new(ip, u16::from_be_bytes(*attribute(transport, port)?.first_chunk()?)))
+    let address = |ip4, ip6, port| {
+        let ip = match attribute(ips, ip4) {
+            Some(octets) => IpAddr::from(*octets.first_chunk::<4>()?),
+            None => IpAddr::from(*attribute(ips, ip6)?.first_chunk::<16>()?),
+        };
+        Some(SocketAddr::new(ip, u16::from_be_bytes(*attribute(transport, port)?.first_chunk()?)))
     };
     let protocol = *attribute(transport, CTA_PROTO_NUM)?.first()?;
-    Some((protocol, address(CTA_IP_V4_SRC, CTA_PROTO_SRC_PORT)?, address(CTA_IP_V4_DST, CTA_PROTO_DST_PORT)?))
+    let source = address(CTA_IP_V4_SRC, CTA_IP_V6_SRC, CTA_PROTO_SRC_PORT)?;
+    Some((protocol, source, address(CTA_IP_V4_DST, CTA_IP_V6_DST, CTA_PROTO_DST_PORT)?))
 }

@@ -13,8 +13,7 @@ use super::{gateway, sources};
 use crate::firewall::tables::{self, Tables};
 use crate::lb::nft;
 
-/// Source ports of translated IPv6 connections, and of IPv4 connections whose own port is published. A fleet with
-/// IPv6 cannot publish them, so that a reply never looks like a request to a published port.
+/// Source ports of translated connections whose own port is published.
 pub(crate) const SNAT_PORTS: std::ops::RangeInclusive<u16> = 61_000..=65_535;
 
 /// The contents of our tables. `host.uplinks` serve published ports, and `bridges` are among or below the uplinks.
@@ -26,12 +25,8 @@ pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
             format!("oifname != {{ \"lo\", {HOST_DEVICE:?} }} {family} saddr {inside} {family} daddr != {inside}");
         let mut text = " chain postrouting {\n  type nat hook postrouting priority srcnat; policy accept;\n".to_owned();
         if has_egress {
-            let (low, high) = (SNAT_PORTS.start(), SNAT_PORTS.end());
             text.push_str(&nft::keep_port_rule(&outside));
-            text.push_str(&match family {
-                "ip" => nft::snat_rules(host, &outside),
-                _ => format!("  {outside} meta l4proto {{ tcp, udp }} masquerade to :{low}-{high}\n"),
-            });
+            text.push_str(&nft::snat_rules(host, &outside));
             text.push_str(&format!("  {outside} masquerade\n"));
         }
         if family == "ip" {

@@ -44,16 +44,9 @@ pub(crate) fn to_outside_backends(host: &HostConfig) -> Option<String> {
     host.is_serverless.then(|| format!("meta mark {OUTSIDE_BACKEND_MARK:#x}"))
 }
 
-/// The IPv6 form of [`snat_guard`], for ports in the NAT range that were published before the fleet got IPv6.
+/// The IPv6 form of [`snat_guard`].
 pub(crate) fn snat_guard6(host: &HostConfig, prefix: &str) -> String {
-    let mut ports = intercepted(host);
-    ports.retain(|(_, port)| *port >= HIGH_FIRST);
-    if ports.is_empty() {
-        return String::new();
-    }
-    let is_new = format!("{} ct original ip6 saddr {prefix}", new_flows());
-    let drops = rules(&ports, |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
-    chain("ports_snat", "filter hook postrouting priority 110", &drops)
+    drop_intercepted(host, [format!("ct original ip6 saddr {prefix}")])
 }
 
 /// Complete chains, all named `ports_*`.
@@ -68,8 +61,12 @@ fn snat_guard(host: &HostConfig) -> String {
         return String::new();
     }
     let pools = set(&host.overlay_pools);
+    drop_intercepted(host, [format!("ct original ip saddr {pools}")].into_iter().chain(to_outside_backends(host)))
+}
+
+fn drop_intercepted(host: &HostConfig, matches: impl IntoIterator<Item = String>) -> String {
     let mut drops = String::new();
-    for flows in [format!("ct original ip saddr {pools}")].into_iter().chain(to_outside_backends(host)) {
+    for flows in matches {
         let is_new = format!("{} {flows}", new_flows());
         drops += &rules(&intercepted(host), |protocol, ports| format!("{is_new} {protocol} sport {ports} drop"));
     }

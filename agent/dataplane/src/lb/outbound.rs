@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use remuda_abi::flow::{FlowKey, KEY_ORIGINAL};
 use remuda_abi::frontend::FRONTEND_OUTBOUND;
-use remuda_agent_model::action::{Frontend, FrontendKey};
+use remuda_agent_model::action::{Frontend, FrontendKey, frontend_address};
 
 use super::ports::{self, bit_of};
 use super::state::LbState;
@@ -77,7 +77,7 @@ fn flows_using(
     }
     let frontend = |reply: &Reply| {
         let at = |ip| by_port.get(&((reply.protocol, reply.local.port()), ip)).copied();
-        at(Some(*reply.local.ip())).or_else(|| at(None))
+        at(Some(frontend_address(reply.local.ip()))).or_else(|| at(None))
     };
     let replies =
         netfilter::masqueraded(|reply| frontend(reply).is_some()).attempt(|| "read netfilter's conntrack table")?;
@@ -87,8 +87,8 @@ fn flows_using(
 fn flow_key(vni: u32, reply: &Reply) -> FlowKey {
     FlowKey {
         vni,
-        src_be: be(*reply.remote.ip()),
-        dst_be: be(*reply.local.ip()),
+        src_be: be(frontend_address(reply.remote.ip())),
+        dst_be: be(frontend_address(reply.local.ip())),
         src_port_be: reply.remote.port().to_be(),
         dst_port_be: reply.local.port().to_be(),
         proto: reply.protocol,

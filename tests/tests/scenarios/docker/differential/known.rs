@@ -62,9 +62,6 @@ const KNOWN: &[Known] = &[
         .on(&[OutsideToForwardedPort, Outbound], &[V6])
         .sees(&[ECHOED, "intact"], &[SILENCE]),
     row("IPv6 gateway", &[]).on(&[Gateway], &[V6]).sees(&[], &[SILENCE]),
-    row("Outbound IPv6 source port", &["TCP source port", "UDP source port"])
-        .on(&[Outbound], &[V6])
-        .sees(&["kept"], &["changed"]),
     proxied(&["TCP reset by the server", "TCP reset by the client"]).sees(&[CLOSED], &["reset"]),
     proxied(&["TCP closed port"]).sees(&[CLOSED], &["refused"]),
     proxied(&["UDP closed port"]).sees(&[SILENCE], &["refused"]),
