@@ -420,14 +420,13 @@ fn destination(c: &SockAddrContext, e: &SocketEndpoint, v6: bool, proto: u8) -> 
     (DIALLED6.get_ptr(to.ip_be).is_some() || DIALLED6.insert(to.ip_be, ip_be, 0).is_ok()).then_some(to)
 }
 
-/// Over IPv6, a backend is in the fleet's prefix, and the dialled address may not be.
+/// On an IPv6 socket, a backend is in the fleet's prefix or has a mapped address, whatever the dialled address is.
 #[inline(always)]
 fn put_backend(c: &SockAddrContext, v6: bool, is_native: bool, note: &Peer) {
     put(c, v6, note.real_ip_be, note.real_port_be);
-    if v6
-        && is_native
-        && let Some(host) = Maps.host()
-    {
+    if v6 && !is_native {
+        put_prefix(c, [0, 0, MAPPED]);
+    } else if v6 && let Some(host) = Maps.host() {
         put_prefix(c, host.prefix6_be);
     }
 }

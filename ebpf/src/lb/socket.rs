@@ -80,6 +80,7 @@ pub struct Destination {
     /// The IPv4 address, the last word of one in the fleet's IPv6 prefix, or the ID of a host's IPv6 address.
     pub ip_be: u32,
     pub port_be: u16,
+    /// The backend is reached over IPv6.
     pub is_v6: bool,
     /// The route of a host's IPv6 address, which the IPv4 maps do not have. Zero for any other address.
     route6: Route,
@@ -94,19 +95,22 @@ impl Destination {
 
     /// An IPv6 address outside the fleet's prefix. `None` unless a host process dials a published port there.
     /// The packets of containers are translated one by one.
+    ///
+    /// In a fleet without IPv6, TCP to `::1` reaches the backend over IPv4, because `localhost` often resolves to that
+    /// address first. The kernel cannot change the family of a datagram.
     #[cfg_attr(target_arch = "bpf", inline(always))]
     pub fn of_host6<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: Ip6, port_be: u16, proto: u8) -> Option<Destination> {
         if e.flags & SOCKET_HOST == 0 || !t.is_published(proto, u16::from_be(port_be)) {
             return None;
         }
-        let host = t.host().filter(|host| host.has_ipv6())?;
         let is_loopback = ip_be.high == 0 && ip_be.low == 1_u64.to_be();
+        let host = t.host().filter(|host| host.has_ipv6() | (is_loopback & (proto == PROTO_TCP)))?;
         let route6 = match is_loopback {
             true => Route::new(RouteKind::HostAddress, host.node_id, 0),
             false => Addresses::<V6>::route(t, e.vni, ip_be)?,
         };
         let ip_be = remuda_abi::frontend::address_id_be(ip_be);
-        lb::is_host_address(Some(route6)).then_some(Destination { ip_be, port_be, is_v6: true, route6 })
+        lb::is_host_address(Some(route6)).then_some(Destination { ip_be, port_be, is_v6: host.has_ipv6(), route6 })
     }
 
     #[cfg_attr(target_arch = "bpf", inline(always))]

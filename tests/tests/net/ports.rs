@@ -258,3 +258,18 @@ fn survives_publishing(pair: Pair, outside: IpAddr, host: IpAddr) -> Result<()> 
     assert_ne!(outside.recv_from(&mut [0])?.1.port(), from.port());
     Ok(())
 }
+
+#[test]
+fn a_host_process_reaches_a_published_port_at_ipv6_loopback_in_a_fleet_without_ipv6() -> Result<()> {
+    let pair = Pair::new(127)?;
+    pair.up()?;
+    let _mirror = mirror(&pair, 2, 1)?;
+    publish(&pair, 8080, &FrontendSettings::default())?;
+    let to = SocketAddr::from((Ipv6Addr::LOCALHOST, 8080));
+    for host in [1, 2] {
+        let answer = ask_tcp(&pair.host(host), &to.to_string())?;
+        assert_eq!((answer.server.as_str(), answer.peer), ("h2c1", to));
+    }
+    ensure!(ask_tcp(&pair.container(1, 1), &to.to_string()).is_err(), "a container's loopback is its own");
+    Ok(())
+}

@@ -12,7 +12,13 @@ use super::system::Family::{self, *};
 pub const PAGE: &str = "docs/reference/differences-from-docker.md";
 
 /// Rows that no case shows.
-const UNTESTED: [&str; 3] = ["Fixed addresses", "Link-local addresses", "`STACK_SERVICE` from another stack"];
+const UNTESTED: [&str; 5] = [
+    "Fixed addresses",
+    "IPv6 clients of a published port",
+    "Connected UDP socket of a host process",
+    "Link-local addresses",
+    "`STACK_SERVICE` from another stack",
+];
 
 /// An empty list matches everything.
 pub struct Known {
