@@ -61,8 +61,6 @@ const ALL: [(&str, Bench); 21] = [
 ];
 /// Other names that select a benchmark.
 const ALIASES: [(&str, &str); 2] = [("wire", "overlay"), ("mss", "overlay")];
-/// Names the optimised binary of another release, which `http` and `scale` then measure in the same run.
-const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
 /// Need no fleet: the kernel programs at most.
 const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 

@@ -2,6 +2,7 @@
 //! beside iptables and nftables DNAT as kube-proxy writes it (with kernel VXLAN between the hosts), round by round; and
 //! what the first packet costs of a connection that no host remembers: the container's sockets are asked for it.
 
+mod baseline;
 pub mod published;
 
 use anyhow::{Context, Result, ensure};
@@ -58,6 +59,9 @@ pub fn run() -> Result<()> {
         forgotten(&fleet.client, at(second, PUBLISHED)?, &mut flows, &mut report)?;
     }
     compare(&mut report);
+    if let Some(program) = std::env::var_os(super::fleet::BASELINE_ENV) {
+        baseline::compare(&fleet, program.into(), &mut report)?;
+    }
     report.print();
     report.save()
 }

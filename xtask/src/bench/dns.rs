@@ -100,7 +100,7 @@ pub fn run() -> Result<()> {
         }
     }
     compare(&mut report);
-    if let Some(program) = std::env::var_os(super::BASELINE_ENV) {
+    if let Some(program) = std::env::var_os(super::fleet::BASELINE_ENV) {
         baseline::compare(&ours, program.into(), &questions, &mut report)?;
     }
     report.print();

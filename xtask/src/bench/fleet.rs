@@ -10,6 +10,10 @@ use std::time::Duration;
 
 /// Name of the benches' own lab, beside a default one that may run.
 pub const LAB: &str = "bench";
+/// Names the optimised binary of another release, which `conn`, `dns`, `http` and `scale` then measure in the same run.
+pub const BASELINE_ENV: &str = "REMUDA_BENCH_BASELINE";
+const BASELINE_LAB: &str = "bench-baseline";
+const BASELINE_SLEEPERS: usize = 10;
 const VIP: &str = "10.43.0.10";
 /// Above this are those of the others.
 const OTHER_VIPS: Ipv4Addr = Ipv4Addr::new(10, 43, 64, 0);
@@ -47,30 +51,30 @@ pub struct Place {
 
 impl Fleet {
     pub fn two_containers() -> Result<Fleet> {
-        Self::up(&[])
+        Self::up(lab(2)?, &[], 0)
     }
 
     /// The same with TCP port `port` of every host leading to `target` of the second container.
     pub fn published(port: u16, target: u16) -> Result<Fleet> {
-        Self::up(&[ServicePort {
-            protocol: "tcp".into(),
-            published: port.into(),
-            target: target.into(),
-            mode: "ingress".into(),
-            frontend_id: SERVICE_ID + 1,
-            ..ServicePort::default()
-        }])
+        Self::up(lab(2)?, &[service_port(port, target)], 0)
     }
 
-    fn up(ports: &[ServicePort]) -> Result<Fleet> {
-        let lab = lab(2)?;
+    /// [`Fleet::published`] with the binary of another release. It can run beside the other fleets.
+    pub fn published_by(program: PathBuf, port: u16, target: u16) -> Result<Fleet> {
+        Self::up(baseline_lab(program, 2)?, &[service_port(port, target)], BASELINE_SLEEPERS)
+    }
+
+    /// Its containers' processes are those that [`place`] finds from `first_sleeper` on.
+    fn up(lab: Lab, ports: &[ServicePort], first_sleeper: usize) -> Result<Fleet> {
         for index in 0..2 {
             let name = format!("h{}", index + 1);
-            let told = lab.assignment(&name)?;
-            lab.assign(&name, &with_containers(told, index, ports))?;
+            let mut told = with_containers(lab.assignment(&name)?, index, ports);
+            told.containers[0].command[1] = seconds(first_sleeper + index);
+            lab.assign(&name, &told)?;
         }
         let hosts = lab.state.hosts.iter().map(host).collect();
-        let containers = [place(0)?, place(1)?];
+        let find = |nth| place(first_sleeper + nth).map(|found| Place { ip: ip(nth), ..found });
+        let containers = [find(0)?, find(1)?];
         for host in lab.host_names() {
             lab.wait_synced(host, lab.assignment(host)?.generation, START_LIMIT)?;
         }
@@ -120,6 +124,23 @@ pub fn lab(hosts: usize) -> Result<Lab> {
     // One that was cut off may have left its lab running, and nobody else uses this name.
     Lab::down(LAB)?;
     Lab::up(&Options::new(LAB, hosts).from_files().with_xdp(Xdp::Off))
+}
+
+/// A second lab, which runs the binary of another release.
+pub fn baseline_lab(program: PathBuf, hosts: usize) -> Result<Lab> {
+    Lab::down(BASELINE_LAB)?;
+    Lab::up(&Options { remuda: program, ..Options::new(BASELINE_LAB, hosts).from_files().with_xdp(Xdp::Off) })
+}
+
+fn service_port(published: u16, target: u16) -> ServicePort {
+    ServicePort {
+        protocol: "tcp".into(),
+        published: published.into(),
+        target: target.into(),
+        mode: "ingress".into(),
+        frontend_id: SERVICE_ID + 1,
+        ..ServicePort::default()
+    }
 }
 
 pub fn host(host: &remuda_lab::Host) -> Host {

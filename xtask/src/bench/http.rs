@@ -14,7 +14,7 @@ use remuda_lab::{process, wait_for};
 use serde_json::json;
 
 use self::servers::{Control, Server, Site, WEBSOCKET_PORT};
-use super::BASELINE_ENV;
+use super::fleet::BASELINE_ENV;
 use super::report::{Report, median};
 use crate::{cargo, setup};
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use remuda_lab::{HollowFleet, process, wait_for};
 
-use super::BASELINE_ENV;
+use super::fleet::BASELINE_ENV;
 use super::report::{Report, median};
 
 /// Hosts that one process plays; all but the first are killed, one in each round.

@@ -2,13 +2,13 @@
 
 use anyhow::{Context, Result, ensure};
 use remuda_api::assignment::{Assignment, Endpoint, Node, Service};
-use remuda_lab::{Lab, Options, Xdp};
+use remuda_lab::Lab;
 use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use super::{KERNEL, LARGE, NAME_SERVER, SERVICES, Server, ZONE, client, cost, members};
-use crate::bench::fleet::{Place, START_LIMIT, lab, place, with_client, with_containers};
+use crate::bench::fleet::{Place, START_LIMIT, baseline_lab, lab, place, with_client, with_containers};
 
 const HOST: &str = "h1";
 const SMALL: Range<u32> = 0..SERVICES;
@@ -16,7 +16,6 @@ const SMALL: Range<u32> = 0..SERVICES;
 const GREEDY: usize = 2;
 /// The number of the only container of a [`Baseline`].
 const BASELINE_CLIENT: usize = 3;
-const BASELINE_LAB: &str = "bench-baseline";
 /// Where the members are said to run; no packet is sent there.
 const ELSEWHERE: &str = "192.0.2.2";
 /// Addresses of members, in the block of that host; its first ones are the host's own.
@@ -43,9 +42,7 @@ pub struct Baseline {
 
 impl Baseline {
     pub fn up(program: PathBuf) -> Result<Baseline> {
-        Lab::down(BASELINE_LAB)?;
-        let lab =
-            Lab::up(&Options { remuda: program, ..Options::new(BASELINE_LAB, 1).from_files().with_xdp(Xdp::Off) })?;
+        let lab = baseline_lab(program, 1)?;
         let empty = Assignment { containers: Vec::new(), ..with_containers(lab.assignment(HOST)?, 0, &[]) };
         let assignment = with_services(with_client(empty, BASELINE_CLIENT));
         lab.assign(HOST, &assignment)?;
