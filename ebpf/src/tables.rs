@@ -205,6 +205,11 @@ pub trait Tables:
     fn random(&self) -> u32;
     /// [`remuda_abi::flow::tick`] of now.
     fn tick(&self) -> u32;
+    /// [`Tables::tick`] for code that runs for every packet. It is cheaper, and can be a jiffy behind.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn cached_tick(&self) -> u32 {
+        self.tick()
+    }
     fn count(&self, counter: Counter);
     /// A packet of so many bytes, from its IP header on, goes to a backend; `cell` is the frontend's
     /// [`Frontend::traffic`].

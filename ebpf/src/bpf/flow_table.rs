@@ -27,8 +27,8 @@ use remuda_ebpf::{
     width::{V4, Width},
 };
 
-/// While a table has room, a new entry looks at so many slots before it adds one.
-const REUSE_PROBES: u32 = 1;
+/// While a table grows, one in so many new entries looks for a free slot at random. The look-up misses the CPU's cache.
+const REUSE_EVERY: u32 = 8;
 /// The limit for a port that has found no slot within this tick, so that a flood at a full table costs little.
 const PROBES_WHILE_FULL: u32 = 16;
 
@@ -184,7 +184,7 @@ const AGAIN: i32 = 2;
 
 #[inline(always)]
 fn insert<E: Evictable>(step: extern "C" fn() -> i32) -> i32 {
-    let now = Maps.tick();
+    let now = Maps.cached_tick();
     let Some(s) = insertion() else { return FAILED };
     s.owner = narrow::<_, E>(&mut s.value).owner(narrow(&mut s.key));
     (s.now, s.probes, s.best, s.must_evict) = (now, 0, Worth::OPEN, 0);
@@ -260,14 +260,15 @@ fn choose_slot<E: Evictable>(s: &mut Insertion, usage: *mut Usage) -> Option<boo
     // SAFETY: an aligned word of a live map value.
     let count = unsafe { (&raw const (*usage).slots).read_volatile() };
     let has_room = (count < u64::from(FLOW_CAPACITY.load())) & (s.must_evict == 0);
+    let has_next = u64::from(next) < count;
     if s.best.yields_after(s.probes) {
         // ORDER: it is examined again, because its connection may have opened since.
         (s.slot, s.best) = (s.best_slot, Worth::OPEN);
-    } else if has_room & ((s.probes > REUSE_PROBES) | (count == 0)) {
+    } else if has_room && (s.probes > 1 || count == 0 || !has_next && !random.is_multiple_of(REUSE_EVERY)) {
         s.slot = count as u32;
         // SAFETY: as above.
         unsafe { replace(&raw mut (*usage).slots, count, count + 1) }.then_some(())?;
-    } else if (s.probes == 1) & (u64::from(next) < count) {
+    } else if (s.probes == 1) & has_next {
         // Neighbouring slots were mostly taken at the same time, and their chunk is in the CPU's cache.
         s.slot = next;
     } else {

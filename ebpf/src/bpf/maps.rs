@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::bpf::{flow_table, names, open, remembered, tell};
+use crate::bpf::{clock, flow_table, names, open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -364,6 +364,11 @@ impl Tables for Maps {
     fn tick(&self) -> u32 {
         // SAFETY: no arguments.
         tick(unsafe { bpf_ktime_get_boot_ns() })
+    }
+    #[inline(always)]
+    fn cached_tick(&self) -> u32 {
+        // VERIFIER: the cell is never missing, but a constant for that case would repeat the rest of the program.
+        clock::now().map_or_else(|| self.tick(), |now| now.tick)
     }
     #[inline(always)]
     fn count(&self, counter: Counter) {

@@ -1,8 +1,7 @@
 //! Ways the kernel told a moment ago: each packet of a flow would ask it the same again.
 
 use aya_ebpf::{
-    bindings::bpf_fib_lookup as FibParams, btf_maps::PerCpuArray, helpers::generated::bpf_ktime_get_coarse_ns,
-    macros::btf_map,
+    bindings::bpf_fib_lookup as FibParams, btf_maps::PerCpuArray, helpers::generated::bpf_jiffies64, macros::btf_map,
 };
 
 /// A way and what was asked. Which interface the packet came in by is not part of it: no route of a host depends on that.
@@ -23,12 +22,12 @@ struct Told {
 static TOLD_WAYS: PerCpuArray<Told, 64> = PerCpuArray::new();
 const PLACES: u32 = 64;
 
-/// In units of 2^26 ns: what was told holds until the unit ends, so a route that changes counts after 67 ms at most. The
+/// In units of four jiffies: what was told holds until the unit ends, so a route that changes counts after 40 ms at most. The
 /// neighbour's MAC is asked for each packet.
 #[inline(always)]
 fn now() -> u32 {
-    // SAFETY: no arguments. Coarse: reading the clock itself would cost a third of what is saved.
-    (unsafe { bpf_ktime_get_coarse_ns() } >> 26) as u32 | 1 << 31
+    // SAFETY: no arguments. The verifier replaces the call with a load.
+    (unsafe { bpf_jiffies64() } >> 2) as u32 | 1 << 31
 }
 
 #[inline(always)]

@@ -1,25 +1,25 @@
 //! What XDP asks beside all that tc does, answered from the maps and read-only data.
 
 use crate::bpf::{
+    clock,
     maps::{LAZY, Maps},
     remembered,
 };
 use aya_ebpf::{
     bindings::BPF_F_MMAPABLE,
-    btf_maps::{Array, HashMap, PerCpuArray},
-    helpers::generated::{bpf_jiffies64, bpf_ktime_get_coarse_ns},
+    btf_maps::{Array, HashMap},
     macros::btf_map,
 };
 use remuda_abi::{
     clients::ClientKey,
-    next_hop::{self, NextHop, lease_tick, next_hop_slot},
+    next_hop::{self, NextHop, next_hop_slot},
     own::{self, own_near},
     policy::Affinity,
     port_ring::{self, PortRing, port_index},
     port_rules::PortRules,
     traffic::TRAFFIC_CELLS,
 };
-use remuda_ebpf::tables::{Tables as _, Ways};
+use remuda_ebpf::tables::Ways;
 
 /// [`remuda_abi::names::global::XDP_LOCAL_ONLY`].
 #[unsafe(no_mangle)]
@@ -40,19 +40,6 @@ static OWN_NEAR: Array<u32, { own::OWN_NEAR as usize }> = Array::new();
 /// Node -> the way there, looked up beforehand. Written by the agent; nodes that share a slot overwrite each other.
 #[btf_map]
 static NEXT_HOPS: Array<NextHop, { next_hop::NEXT_HOPS as usize }> = Array::new();
-
-#[repr(C)]
-#[derive(Clone, Copy)]
-struct Read {
-    jiffies: u64,
-    lease_tick: u32,
-    tick: u32,
-}
-
-/// 0 -> the clocks as this CPU read them last. Written by the program. They move with the jiffies, which the verifier makes a
-/// plain load of, while asking one takes two calls.
-#[btf_map]
-static CLOCK: PerCpuArray<Read, 1> = PerCpuArray::new();
 
 impl Ways for Maps {
     #[inline(always)]
@@ -87,23 +74,10 @@ impl Ways for Maps {
     }
     #[inline(always)]
     fn lease_tick(&self) -> u32 {
-        clocks().map_or(u32::MAX, |read| read.lease_tick)
+        clock::now().map_or(u32::MAX, |now| now.lease_tick)
     }
     #[inline(always)]
     fn recent_tick(&self) -> u32 {
-        clocks().map_or(u32::MAX, |read| read.tick)
-    }
-}
-
-#[inline(always)]
-fn clocks() -> Option<Read> {
-    let read = CLOCK.get_ptr_mut(0)?;
-    // SAFETY: this CPU's cell; programs do not nest on one CPU. Helpers without arguments.
-    unsafe {
-        let jiffies = bpf_jiffies64();
-        if (*read).jiffies != jiffies {
-            *read = Read { jiffies, lease_tick: lease_tick(bpf_ktime_get_coarse_ns()), tick: Maps.tick() };
-        }
-        Some(*read)
+        clock::now().map_or(u32::MAX, |now| now.tick)
     }
 }

@@ -127,7 +127,7 @@ impl<W: Width> Lookup<W> {
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Lookup<W>) -> Served<W> {
     let Lookup { flow, client, frontend_id, owner, is_confirmed } = lookup;
-    let now = t.tick();
+    let now = t.cached_tick();
     let opens = client.opens(flow);
     if *is_confirmed {
         // Whatever has become of the entry meanwhile: a reply may have written back what it read before.
@@ -407,6 +407,9 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
             t.flow_failed(client.traffic, Failure::Unanswered);
             outcome::note::<W, T>(t, key, Outcome::Unanswered);
         }
+        // Another backend can have taken the index only after a change of the ring, or for an earlier connection.
+        let has_moved = is_begun & (entry.generation != host.ring_generation);
+        let needs_index = is_new | has_moved | (now != entry.last_seen_tick);
         let entry = Conntrack {
             state,
             flags,
@@ -419,7 +422,9 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
             ..*entry
         };
         Addresses::<W>::update_conntrack(t, key, &entry);
-        index::<W, T>(t, key, &entry);
+        if needs_index {
+            index::<W, T>(t, key, &entry);
+        }
     }
 }
 
@@ -432,7 +437,7 @@ pub fn reply<W: Width, T: TablesOf<W>>(t: &T, key: &FlowKey<W::Addr>, entry: &Co
         t.flow_failed(dialled.traffic, why);
         outcome::failed::<W, T>(t, key, entry.state, why);
     }
-    let now = t.tick();
+    let now = t.cached_tick();
     let state = state::after_reply(entry, key.proto, segment);
     let is_syn_ack = segment.flags & (TCP_SYN | TCP_ACK) == TCP_SYN | TCP_ACK;
     let syn_ack = if is_syn_ack { state::syn_ack(segment) } else { entry.syn_ack };

@@ -96,7 +96,7 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
     entry: &Conntrack<W::Addr>,
     segment: Segment,
 ) {
-    let (state, now) = (state::after_reply(entry, key.proto, segment), t.tick());
+    let (state, now) = (state::after_reply(entry, key.proto, segment), t.cached_tick());
     if state != entry.state || now != entry.last_seen_tick {
         Addresses::<W>::update_conntrack(t, key, &Conntrack { state, last_seen_tick: now, ..*entry });
     }

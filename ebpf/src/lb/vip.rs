@@ -297,7 +297,7 @@ fn remember<W: Width, T: TablesOf<W>>(
     to: &VipFlow<W::Addr>,
     state: u32,
 ) {
-    let now = t.tick();
+    let now = t.cached_tick();
     let reply = reply_key::<W>(host, key, to);
     // VERIFIER: a number, because LLVM would compare the unwritten contents of a `None`.
     const MISSING: u32 = u32::MAX;

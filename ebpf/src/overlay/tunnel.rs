@@ -118,18 +118,8 @@ pub fn send_on<W: Width, H: Hook, T: Tables>(p: &mut H, t: &T, host: &Host, o: &
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn write<W: Width>(packet: &mut Encapsulated, host: &Host, o: &Outer, len: u16) {
     let (class, h) = (ecn::class(W::ETHER_TYPE, &packet.inner_start), &mut packet.head);
-    let check = checksum::ipv4_header(ipv4_words(class, len, host.node_underlay_ip_be, o.dst_underlay_ip_be));
     h.eth.kind.set(ETH_IPV4);
-    h.ip.version_ihl = 0x45;
-    h.ip.tos = class;
-    h.ip.len.set(len);
-    h.ip.id.set(0);
-    h.ip.frag.set(DONT_FRAGMENT as u16);
-    h.ip.ttl = 64;
-    h.ip.proto = 17;
-    h.ip.check.set_raw(check);
-    h.ip.src.set_raw(host.node_underlay_ip_be);
-    h.ip.dst.set_raw(o.dst_underlay_ip_be);
+    h.ip.set_words(ipv4_header(class, len, host.node_underlay_ip_be, o.dst_underlay_ip_be));
     h.udp.src.set(SOURCE_PORT_BASE | (o.entropy & 0x3fff) as u16);
     h.udp.dst.set_raw(host.tunnel_port_be);
     h.udp.len.set(len.wrapping_sub(20));

@@ -181,6 +181,16 @@ pub struct Ipv4 {
     pub src: Be32,
     pub dst: Be32,
 }
+impl Ipv4 {
+    /// Writes the whole header with five stores.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    pub(crate) fn set_words(&mut self, words_be: [u32; 5]) {
+        let start = core::ptr::from_mut(self).cast::<u8>();
+        for (nth, word_be) in words_be.into_iter().enumerate() {
+            st32(start.wrapping_add(4 * nth), word_be);
+        }
+    }
+}
 /// An IPv6 address as it lies in the packet; [`addr::Ip6`] is how it travels.
 #[repr(C)]
 #[derive(Clone, Copy)]

@@ -1,11 +1,12 @@
 //! Rewriting addresses and ports, with the checksums that cover them.
 
 use crate::packet::{
-    ETH_BYTES,
+    Be16, ETH_BYTES, Packet,
     hook::{Changed, Hook, L4Change},
-    parse::Flow,
+    parse::{Flow, OFFSET_MASK},
     width::Width,
 };
+use core::hint::black_box;
 use remuda_abi::{addr::PROTO_UDP, counter::DropReason};
 
 /// A flow's addresses and ports as they shall be.
@@ -62,5 +63,8 @@ fn port<H: Hook>(p: &mut H, at: u16, check: u16, is_udp: bool, old_be: u16, new_
     }
     let (old, new) = (u32::from(old_be), u32::from(new_be));
     p.fix_l4(check, L4Change { old_be: old, new_be: new, what: Changed::Port, is_udp })?;
-    p.store16(at, new_be)
+    // BOUNDS: the helper has made the packet writable up to the checksum; this view is fresh.
+    // VERIFIER: it does not know the bounds of an offset that has been in a map.
+    p.at_mut::<Be16>(black_box(at) & OFFSET_MASK).map_err(|_| DropReason::NatFailed)?.set_raw(new_be);
+    Ok(())
 }

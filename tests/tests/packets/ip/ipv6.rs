@@ -304,7 +304,9 @@ fn the_outside_does_not_reach_the_prefix_nor_claim_to_be_in_it() {
     d.arrives(tcp6(OUTSIDE6, 1, inside(C1), 80)).dropped(DropReason::OutsideToOverlay);
     d.arrives(tcp6(OUTSIDE6, 1, inside(VIP_C2), 80)).dropped(DropReason::OutsideToVip);
     d.arrives(tcp6(inside(C1), 1, H1_6, 22)).dropped(DropReason::OutsideForgedSource);
-    d.arrives(tcp6(inside(C1), 1, H1_6, AT_C1)).dropped(DropReason::OutsideForgedSource);
+    for source in [C1, OUTSIDE, [0, 0, 0, 10]] {
+        d.arrives(tcp6(inside(source), 1, H1_6, AT_C1)).dropped(DropReason::OutsideForgedSource);
+    }
     d.arrives(tcp6(OUTSIDE6, 1, H1_6, 22)).passed();
     d.arrives(icmp6(LINK_LOCAL, H1_6, vec![135, 0, 0, 0, 0, 0, 0, 0])).passed();
 }
