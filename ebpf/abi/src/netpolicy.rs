@@ -217,7 +217,7 @@ pub const FLOW_HOST_SOCKET: u32 = 4;
 pub const FLOW_FIN: u32 = 1 << 8;
 /// Both ends have sent a FIN, or one a reset.
 pub const FLOW_CLOSED: u32 = FLOW_FIN | FLOW_FIN << 1;
-/// The handshake is complete, or a flow of another protocol has had a second packet. Builds before ABI 17 never set it.
+/// The TCP handshake is complete. Other protocols ignore it. Builds before ABI 17 never set it.
 pub const FLOW_ESTABLISHED: u32 = 1 << 10;
 /// Just over an hour: how long an ended flow keeps the resolved address of its server allowed.
 pub const FLOW_KEPT_TICKS: u32 = 3_600;

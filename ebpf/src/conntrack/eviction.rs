@@ -113,9 +113,11 @@ impl Worth {
         let is_closed = (closed == FLOW_CLOSED) | ((closed != 0) & (entry.flags & FLOW_PUBLISHED != 0));
         let kind = match () {
             () if is_closed | (!is_tcp & (idle_ticks > FLOW_IDLE_TICKS as i32)) => return Worth::of_closed(idle_ticks),
+            // All of them are of one kind, so a request that waits for its response is the last to go.
+            () if !is_tcp => ABANDONED,
             () if entry.flags & FLOW_ESTABLISHED == 0 => HALF_OPEN,
             () if idle_ticks > IDLE_TICKS => ABANDONED,
-            () if !is_tcp | (closed != 0) => UDP_STREAM,
+            () if closed != 0 => UDP_STREAM,
             () => LAST_RESORT,
         };
         Worth::new(kind, idle_ticks)
@@ -211,6 +213,7 @@ mod tests {
             (PROTO_TCP, 0, 0),
             (PROTO_TCP, FLOW_ESTABLISHED, 7_000),
             (PROTO_UDP, FLOW_ESTABLISHED, 100),
+            (PROTO_UDP, 0, 0),
             (PROTO_TCP, FLOW_ESTABLISHED | FLOW_FIN, 10),
             (PROTO_TCP, FLOW_ESTABLISHED, 6_000),
         ]

@@ -140,8 +140,7 @@ impl<W: Width, T: TablesOf<W> + PolicyFlows<W>> Parsed<T> for Undecided<W> {
         let is_misleading = is_lost & !is_reply & is_from_server(flow);
         if !(is_misleading | is_ping | outcome.is_dns) {
             let mut flags = (side ^ u32::from(is_reply)) | (u32::from(outcome.is_published) * FLOW_PUBLISHED);
-            // One datagram establishes nothing.
-            flags |= flow::progress(self.tcp_flags, side) * u32::from(is_known | (flow.ip.proto == PROTO_TCP));
+            flags |= flow::progress(self.tcp_flags, side);
             flow::store::<W, T>(t, key, &PolicyFlow { epoch, seen_tick: now_tick, flags });
             if is_opening & (flow.ip.proto == PROTO_TCP) & outcome.is_repeatable() {
                 repeat::offer(p, t, epoch, outcome.is_client_local);
