@@ -113,6 +113,7 @@ const FEATURES: &[&str] = &[
     remuda_api::network::PORT_PER_ADDRESS_FEATURE,
     remuda_api::network::ROUTED_CLIENTS_FEATURE,
     remuda_api::network::SHARED_TABLES_FEATURE,
+    remuda_api::spec::reserved::NAT6_FEATURE,
     remuda_api::resource::history::FEATURE,
     remuda_api::assignment::COPIES_FEATURE,
     remuda_api::assignment::TRIAL_FEATURE,

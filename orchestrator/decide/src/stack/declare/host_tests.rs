@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remuda_api::link::HostFacts;
 use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE, SHARED_TABLES_FEATURE};
 use remuda_api::resource::HostState;
-use remuda_api::spec::reserved::METRICS_MOVED_FEATURE;
+use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, NAT6_FEATURE};
 use remuda_api::spec::{PortSpec, PublishMode, ServiceSpec, StackSpec};
 use remuda_api::update::UpdateOrder;
 
@@ -130,6 +130,8 @@ fn the_nat_range_and_the_metrics_port_are_reserved_only_while_they_are_used() {
     assert!(errors(&state, port(8444, None)).contains("reserved for agent metrics"));
     Arc::make_mut(&mut state.fleet).prefix6 = Some("fd00:1::/96".parse().expect("a prefix"));
     assert!(errors(&state, port(64_738, None)).contains("reserved for outbound NAT"));
+    Arc::make_mut(state.nodes.get_mut(&1).expect("h1")).facts.features.push(NAT6_FEATURE.into());
+    assert_eq!(errors(&state, port(64_738, None)), "");
     Arc::make_mut(&mut state.fleet).prefix6 = None;
     Arc::make_mut(state.nodes.get_mut(&1).expect("h1")).facts.features = vec![METRICS_MOVED_FEATURE.into()];
     assert_eq!(errors(&state, port(8444, None)), "");

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use remuda_api::network::{HOST_IP_FEATURE, PORT_PER_ADDRESS_FEATURE};
 use remuda_api::resource::FieldError;
-use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, ReservedPorts};
+use remuda_api::spec::reserved::{METRICS_MOVED_FEATURE, NAT6_FEATURE, ReservedPorts};
 use remuda_api::spec::{PortSpec, Protocol, PublishMode, StackSpec};
 
 pub(crate) use crate::network::host_address::address;
@@ -91,10 +91,11 @@ pub(crate) fn reserved(state: &State, port: &PortSpec) -> Option<String> {
         return Some(why);
     }
     let has_moved_metrics = |node: &Node| node.facts.features.iter().any(|feature| feature == METRICS_MOVED_FEATURE);
+    let has_old_nat6 = || state.nodes.keys().any(|id| !state.has_feature(*id, NAT6_FEATURE));
     let reserved = ReservedPorts {
         tunnel_port: state.fleet.tunnel_port.map_or(TUNNEL_PORT, u32::from),
         has_metrics_port: state.nodes.is_empty() || !state.nodes.values().all(|node| has_moved_metrics(node)),
-        has_nat_range: state.fleet.prefix6.is_some() || outdated_host(state).is_some(),
+        has_nat_range: (state.fleet.prefix6.is_some() && has_old_nat6()) || outdated_host(state).is_some(),
     };
     reserved.conflict(port).map(|why| format!("{why}: publish another port"))
 }
