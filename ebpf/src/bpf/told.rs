@@ -22,8 +22,8 @@ struct Told {
 static TOLD_WAYS: PerCpuArray<Told, 64> = PerCpuArray::new();
 const PLACES: u32 = 64;
 
-/// In units of four jiffies: what was told holds until the unit ends, so a route that changes counts after 40 ms at most. The
-/// neighbour's MAC is asked for each packet.
+/// In units of four jiffies. A cached next hop is valid until the unit ends, so a route change takes effect within 40 ms.
+/// The neighbour's MAC address is looked up for each packet.
 #[inline(always)]
 fn now() -> u32 {
     // SAFETY: no arguments. The verifier replaces the call with a load.
