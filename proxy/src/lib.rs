@@ -5,6 +5,7 @@
 
 mod activity;
 mod backend;
+mod batch;
 mod builder;
 mod certificates;
 mod connection;

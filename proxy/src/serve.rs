@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::activity::{Verdict, Watchdog};
+use crate::batch::Batch;
 use crate::handler::handle;
 use crate::metrics::Reason;
 use crate::options::HEAD_MAX_BYTES;
@@ -57,7 +58,7 @@ pub(crate) async fn http1(stream: Box<dyn Stream>, descriptor: RawFd, client: Ar
 }
 
 pub(crate) async fn http2(stream: Box<dyn Stream>, client: Arc<Client>) {
-    let socket = TokioIo::new(Socket::new(stream, client.clone(), false));
+    let batch = Batch::new(Socket::new(stream, client.clone(), false));
     let owner = client.clone();
     // The record exists before the stream's task runs, so a stream that is reset at once still counts as cancelled.
     let service = service_fn(move |request| handle(Record::new(owner.clone()), request));
@@ -66,8 +67,8 @@ pub(crate) async fn http2(stream: Box<dyn Stream>, client: Arc<Client>) {
     builder.initial_stream_window_size(STREAM_WINDOW_BYTES).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     // Between the two limits, the handler rejects a request and logs it.
     builder.max_header_list_size(2 * client.shared().table().head_max_bytes() as u32).max_send_buf_size(64 << 10);
-    let connection = pin!(builder.serve_connection(socket, service));
-    watch(connection, |connection| connection.graceful_shutdown(), &client, None).await;
+    let connection = pin!(builder.serve_connection(TokioIo::new(&batch), service));
+    batch.drive(watch(connection, |connection| connection.graceful_shutdown(), &client, None)).await;
 }
 
 /// Drives a connection. Returns whether it ended in an orderly way. `http1` is its socket, unless it uses HTTP/2.
