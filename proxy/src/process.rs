@@ -39,6 +39,8 @@ pub fn run(mut options: Options) -> io::Result<()> {
     options.limits.connections_per_client = options.limits.connections_per_client.min(connections * 3 / 4);
     // Keeps private keys out of core dumps, and away from other processes of the same user.
     nix::sys::prctl::set_dumpable(false)?;
+    // Until a dispatcher is set, `tracing` prepares a `log` record for each of the many spans in h2.
+    let _ = tracing::dispatcher::set_global_default(tracing::Dispatch::none());
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
     signals.thread_block()?;
     let proxy = Proxy::start(&options, Box::new(io::stdout()))?;
