@@ -114,8 +114,9 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     // It ends when the dataplane is removed.
     runner.task("encryption").stores(&[encryption::DIRECTORY]).may_end().run_if(encrypt);
     // In a cluster without a pool, this only releases the addresses of an earlier agent.
-    let phase = agent.shutdown.phase.subscribe();
-    let elector = floating::Elector::new(agent.node_id, shown.clone(), network.subscribe(), agent.peers.clone(), phase);
+    let (phase, peers) = (agent.shutdown.phase.subscribe(), agent.peers.clone());
+    let elector =
+        floating::Elector::new(agent.node_id, shown.clone(), network.subscribe(), peers, phase, cluster.is_some());
     let schedule = Schedule::on(shown.clone()).retry(floating::RETRY);
     runner.task("floating addresses").repeat_if(is_in_fleet.then_some(elector), schedule);
     if identity.is_some() || cluster.as_ref().is_some_and(|cluster| cluster.has_pool) {

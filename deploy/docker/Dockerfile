@@ -17,6 +17,8 @@ COPY remuda /usr/local/bin/remuda
 
 # Told to end, the agent leaves containers and dataplane as they are: the next one adopts them.
 STOPSIGNAL SIGTERM
+# No process outlives the agent here, so its floating addresses must not expire.
+ENV REMUDA_IN_CONTAINER=1
 VOLUME /var/lib/remuda
 # Shown by `docker ps`; nothing is restarted because of it.
 HEALTHCHECK --interval=30s --timeout=10s --start-period=60s CMD ["remuda", "doctor", "--data-dir", "/var/lib/remuda/agent"]

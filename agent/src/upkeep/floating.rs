@@ -64,8 +64,10 @@ impl Elector {
         network: watch::Receiver<Network>,
         peers: Peers,
         shutdown: watch::Receiver<Phase>,
+        is_in_cluster: bool,
     ) -> Elector {
-        Elector { node_id, shown, network, shutdown, host: Some(Candidate::new(node_id, peers)), is_clean: false }
+        let host = Some(Candidate::new(node_id, peers, lease::has_lasting_keeper(is_in_cluster)));
+        Elector { node_id, shown, network, shutdown, host, is_clean: false }
     }
 }
 
@@ -142,13 +144,27 @@ struct Candidate {
     /// By interface, and whether the family is IPv6.
     reception: BTreeMap<(u32, bool), Reception>,
     leases: Leases,
+    has_lasting_keeper: bool,
 }
 
 impl Candidate {
-    fn new(node_id: u16, peers: Peers) -> Candidate {
+    fn new(node_id: u16, peers: Peers, has_lasting_keeper: bool) -> Candidate {
         let (links, links_due, sockets, owners, failures, reception, leases) = Default::default();
         let (election, began) = (Election::new(node_id), Instant::now());
-        Candidate { node_id, election, peers, began, links, links_due, sockets, owners, failures, reception, leases }
+        Candidate {
+            node_id,
+            election,
+            peers,
+            began,
+            links,
+            links_due,
+            sockets,
+            owners,
+            failures,
+            reception,
+            leases,
+            has_lasting_keeper,
+        }
     }
 
     fn round(&mut self, wanted: &Wanted, network: &Network, is_ready: bool) -> io::Result<()> {
@@ -204,7 +220,7 @@ impl Candidate {
         let held = chosen.iter().filter(|(ip, _)| present.contains(*ip)).map(|(&ip, link)| Held {
             ip,
             interface: link.index,
-            has_standby: self.election.has_standby(ip, now),
+            has_standby: self.has_lasting_keeper && self.election.has_standby(ip, now),
         });
         let held = Vec::from_iter(held);
         self.leases.update(&mut netlink, &held, now)

@@ -42,7 +42,7 @@ pub fn write(binary: &Path, cni_plugin: &Path, arch: Arch, version: &str, output
     let config = json!({
         "Entrypoint": ["/usr/local/bin/remuda"],
         "Cmd": ["--help"],
-        "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
+        "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "REMUDA_IN_CONTAINER=1"],
         "Volumes": {"/var/lib/remuda": {}},
         "Labels": {"org.opencontainers.image.title": "Remuda", "org.opencontainers.image.version": version},
     });

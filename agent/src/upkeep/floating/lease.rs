@@ -3,6 +3,9 @@
 //! A host without a working agent forwards to outdated backends. While an address has a standby, it therefore has a finite
 //! lifetime that only the agent renews: the kernel removes it, and the standby takes over. Without a standby it is
 //! permanent, because outdated backends are better than none.
+//!
+//! If all agents stop together, only the keeper can make the address permanent again. Where the keeper ends with the
+//! agent, the address is therefore always permanent.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,11 +18,19 @@ use crate::kernel::netlink::Netlink;
 const LIFETIME_S: u32 = 40;
 /// Each renewal wakes all programs that watch the host's addresses.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// Set by the agent's images. Files such as `/.dockerenv` also exist on a host that is itself a container.
+const IN_CONTAINER_ENV: &str = "REMUDA_IN_CONTAINER";
+
+/// Whether the keeper outlives this agent, which it does not in a container.
+pub(super) fn has_lasting_keeper(is_in_cluster: bool) -> bool {
+    !is_in_cluster && std::env::var_os(IN_CONTAINER_ENV).is_none_or(|value| value != "1")
+}
 
 /// An address on an interface of this host.
 pub(super) struct Held {
     pub(super) ip: IpAddr,
     pub(super) interface: u32,
+    /// The address may expire, because another host would take it.
     pub(super) has_standby: bool,
 }
 

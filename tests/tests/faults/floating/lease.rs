@@ -14,6 +14,11 @@ impl Site {
         found.unwrap_or_else(|| panic!("{host} does not hold {ip}"))["valid_life_time"].as_u64().unwrap()
     }
 
+    fn wait_until_permanent(&self, holder: &str, ip: IpAddr, is_permanent: bool) {
+        let has_changed = || Ok(((self.lifetime_s(holder, ip) == FOREVER_S) == is_permanent).then_some(()));
+        wait_for(&format!("the address is permanent: {is_permanent}"), LIMIT, has_changed).unwrap();
+    }
+
     /// Returns when the holder has extended a finite lifetime.
     pub(super) fn wait_for_renewal(&self, holder: &str, ip: IpAddr) {
         let mut last_s = FOREVER_S;
@@ -48,10 +53,7 @@ fn the_address_leaves_a_holder_whose_agent_hangs_and_no_connection_breaks() {
 fn an_address_without_a_standby_does_not_expire() {
     let mut site = Site::on(Fleet::up("f-float-lease", 2).unwrap());
     let (ip, holder) = site.announce((200..220).map(|last| site.address(last)));
-    let wait_until = |site: &Site, is_permanent: bool| {
-        let has_changed = || Ok(((site.lifetime_s(&holder, ip) == FOREVER_S) == is_permanent).then_some(()));
-        wait_for(&format!("the address is permanent: {is_permanent}"), LIMIT, has_changed).unwrap();
-    };
+    let wait_until = |site: &Site, is_permanent| site.wait_until_permanent(&holder, ip, is_permanent);
     wait_until(&site, false);
     let standby = site.fleet.lab.freeze("h1").unwrap();
     wait_until(&site, true);
@@ -65,5 +67,27 @@ fn an_address_without_a_standby_does_not_expire() {
     site.wait_for_service(ip);
     standby.thaw().unwrap();
     wait_until(&site, false);
+    site.end();
+}
+
+#[test]
+fn the_address_of_an_agent_in_a_container_outlives_all_agents() {
+    let mut site = Site::on(Fleet::up("f-float-boxed", 2).unwrap());
+    let (ip, holder) = site.announce((200..220).map(|last| site.address(last)));
+    site.wait_until_permanent(&holder, ip, false);
+
+    site.fleet.lab.stop(&holder).unwrap();
+    site.fleet.lab.spawn_again(&holder, &[("REMUDA_IN_CONTAINER", "1".to_owned())]).unwrap();
+    site.wait_until_permanent(&holder, ip, true);
+    // By then the agent has received the standby's heartbeats.
+    pass(Duration::from_secs(3));
+
+    // The keeper ends with the container.
+    remuda_lab::process::kill_tree(site.fleet.lab.pid(&holder).unwrap());
+    let standby = site.fleet.lab.freeze("h1").unwrap();
+    assert_eq!(site.lifetime_s(&holder, ip), FOREVER_S);
+    site.fleet.lab.output("client", &["ip", "neighbour", "flush", "all"]).unwrap();
+    site.wait_for_service(ip);
+    standby.thaw().unwrap();
     site.end();
 }
