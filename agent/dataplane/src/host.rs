@@ -118,7 +118,7 @@ pub(crate) fn remove(kernel: &mut HostState) -> Result<(), KernelError> {
 
 /// Published ports must never be chosen as the source of an outgoing connection, nor what egress uses.
 fn reserve(kernel: &mut HostState, config: &HostConfig) -> Result<(), KernelError> {
-    let mut ports: BTreeSet<u16> = egress::SNAT_PORTS.collect();
+    let mut ports: BTreeSet<u16> = (crate::lb::nft::HIGH_FIRST..=u16::MAX).collect();
     ports.extend(config.published.iter().map(|(_, port)| *port));
     kernel.record.reserve_ports(&ports)
 }

@@ -298,8 +298,8 @@ impl Kernel {
     }
 
     fn lb(&mut self) -> LbState<'_> {
-        let Kernel { node_id, maps, balance, audit, .. } = self;
-        LbState { node_id: *node_id, maps, balance, audit }
+        let Kernel { node_id, maps, balance, audit, allocated, .. } = self;
+        LbState { node_id: *node_id, maps, balance, audit, allocated }
     }
 
     fn overlay(&mut self) -> OverlayState<'_> {

@@ -223,7 +223,8 @@ pub const FLOW_ESTABLISHED: u32 = 1 << 10;
 pub const FLOW_KEPT_TICKS: u32 = 3_600;
 /// Five days, as in netfilter. A peer can vanish without closing its connections.
 const OPEN_KEPT_TICKS: u32 = 402_000;
-/// After this idle time (three minutes), replies no longer pass. TCP has no limit, because each SYN is evaluated.
+/// After this idle time (three minutes), replies no longer pass. Those of TCP pass for as long as the entry is kept
+/// ([`PolicyFlow::is_removable`]), because each SYN is evaluated.
 pub const FLOW_IDLE_TICKS: u32 = 168;
 
 /// The entries in one value of maps POLICY_CACHE4 and POLICY_CACHE6.

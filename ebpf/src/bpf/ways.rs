@@ -19,7 +19,7 @@ use remuda_abi::{
     port_rules::PortRules,
     traffic::TRAFFIC_CELLS,
 };
-use remuda_ebpf::tables::Ways;
+use remuda_ebpf::tables::{Tables, Ways};
 
 /// [`remuda_abi::names::global::XDP_LOCAL_ONLY`].
 #[unsafe(no_mangle)]
@@ -78,6 +78,6 @@ impl Ways for Maps {
     }
     #[inline(always)]
     fn recent_tick(&self) -> u32 {
-        clock::now().map_or(u32::MAX, |now| now.tick)
+        self.cached_tick()
     }
 }

@@ -13,9 +13,6 @@ use super::{gateway, sources};
 use crate::firewall::tables::{self, Tables};
 use crate::lb::nft;
 
-/// Source ports of translated connections whose own port is published.
-pub(crate) const SNAT_PORTS: std::ops::RangeInclusive<u16> = 61_000..=65_535;
-
 /// The contents of our tables. `host.uplinks` serve published ports, and `bridges` are among or below the uplinks.
 pub(super) fn tables(host: &HostConfig, bridges: &[String]) -> Tables {
     let pools = format!("{{ {} }}", join(host.overlay_pools.iter().map(ToString::to_string)));

@@ -20,6 +20,7 @@ use super::state::LbState;
 use crate::bpf::entries::{be, gone, ip_of};
 use crate::bpf::mapped::Mapped;
 use crate::bpf::maps::{Maps, Raw};
+use crate::bpf::on_demand::Feature;
 use crate::error::{Attempt, KernelError};
 
 /// Whom each frontend serves, by its id, sorted; those that serve all are not in it.
@@ -130,7 +131,7 @@ pub(super) fn forget(kernel: &mut LbState, was: Option<Former>, now: Option<&Fro
 /// killed may have been here, or one that does not know map CLIENTS, and the ids may be another service's by now.
 pub(crate) fn mend(kernel: &mut LbState) -> Result<(), KernelError> {
     let held = &kernel.balance.held;
-    forget_allocated(kernel.maps, |client, backend_id| {
+    forget_allocated(kernel, |client, backend_id| {
         !held.frontend_of_id(client.frontend_id()).is_some_and(|frontend| keepers(frontend).contains(&backend_id))
     })?;
     let asking: BTreeSet<u32> =
@@ -145,10 +146,9 @@ fn keepers(frontend: &Frontend) -> &[u32] {
 }
 
 /// [`forget_outside`], if the map is in use.
-fn forget_allocated(maps: &Maps, is_stale: impl Fn(ClientKey, u32) -> bool) -> Result<(), KernelError> {
-    let map = maps.clients.map();
-    let is_allocated = map.info().attempt(|| "read the size of map CLIENTS")?.max_entries() == CLIENT_SETS;
-    if is_allocated { forget_outside(map.fd(), is_stale) } else { Ok(()) }
+fn forget_allocated(kernel: &LbState, is_stale: impl Fn(ClientKey, u32) -> bool) -> Result<(), KernelError> {
+    let is_allocated = kernel.allocated.contains(&Feature::Affinity);
+    if is_allocated { forget_outside(kernel.maps.clients.map().fd(), is_stale) } else { Ok(()) }
 }
 
 /// Empties the places of map CLIENTS of whose client and backend this is true. Its memory is mapped only meanwhile: it would
@@ -210,7 +210,7 @@ pub(super) fn remove_stale(kernel: &mut LbState) -> Result<(), KernelError> {
     }
     if stale.has_outside() {
         let is_stale = |client: ClientKey, backend_id: u32| stale.contains(client.frontend_id(), None, backend_id);
-        forget_allocated(kernel.maps, is_stale)?;
+        forget_allocated(kernel, is_stale)?;
     }
     let entries = kernel.maps.affinity.iter().flatten();
     let is_stale =

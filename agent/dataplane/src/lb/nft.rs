@@ -7,8 +7,8 @@ use remuda_abi::tunnel::{KEEP_PORT_MARK, OUTSIDE_BACKEND_MARK};
 use remuda_agent_model::action::{HostConfig, frontend_address};
 use remuda_agent_model::devices::HOST_DEVICE;
 
-/// The first source port above Linux's ephemeral range.
-const HIGH_FIRST: u16 = 61_000;
+/// The first source port above Linux's ephemeral range. Translated connections whose own port is published start here.
+pub(crate) const HIGH_FIRST: u16 = 61_000;
 /// Shorter runs of ports are listed one by one, because a set without intervals is a faster hash table.
 const INTERVAL_MIN_PORTS: usize = 64;
 /// The names that Docker gives its bridges.

@@ -3,6 +3,7 @@
 use super::audit::Audit;
 use super::balance::Balance;
 use crate::bpf::maps::Maps;
+use crate::bpf::on_demand::Feature;
 
 /// Borrowed from the `Kernel` for the duration of one operation.
 pub(crate) struct LbState<'a> {
@@ -10,4 +11,5 @@ pub(crate) struct LbState<'a> {
     pub(crate) maps: &'a mut Maps,
     pub(crate) balance: &'a mut Balance,
     pub(crate) audit: &'a mut Audit,
+    pub(crate) allocated: &'a [Feature],
 }
