@@ -16,7 +16,7 @@ pub mod http_load;
 pub mod image;
 pub mod inner;
 pub mod lasting;
-pub mod lookup;
+pub use remuda_lab::lookup;
 pub mod pins;
 pub mod probe;
 pub mod registry;

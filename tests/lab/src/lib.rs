@@ -21,6 +21,7 @@ mod hollow;
 pub mod image;
 pub mod kubernetes;
 mod lab;
+pub mod lookup;
 mod member;
 pub mod memory;
 pub mod netns;
