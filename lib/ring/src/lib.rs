@@ -29,7 +29,7 @@ mod walk;
 pub use fresh::fresh;
 pub use ids::Ids;
 pub use member::Member;
-pub use next::{next, seed};
+pub use next::{next, next_weighted, seed};
 pub use ring::{REMEMBERED, Ring, Slot};
 pub use step::Step;
 pub use walk::mix;

@@ -6,10 +6,20 @@ use crate::{Member, Ring, Step, slots_for, walk::mix};
 ///
 /// A ring is never made smaller. `seed` is from [`seed`].
 pub fn next(seed: u64, before: Option<&Ring>, members: &[Member]) -> Step {
+    next_with(seed, before, members, None)
+}
+
+/// Like [`next`], for weights that keep changing. Only `newcomers` can make a slot drop an owner. The others leave them
+/// the last place in a history, unless they would get less than half of their share.
+pub fn next_weighted(seed: u64, before: Option<&Ring>, members: &[Member], newcomers: &[u32]) -> Step {
+    next_with(seed, before, members, Some(newcomers))
+}
+
+fn next_with(seed: u64, before: Option<&Ring>, members: &[Member], newcomers: Option<&[u32]>) -> Step {
     let takers = members.iter().filter(|member| member.weight > 0).count();
     let size = slots_for(takers);
     match before.filter(|ring| !ring.slots().is_empty()) {
-        Some(ring) => ring.raised(size).as_ref().unwrap_or(ring).step(seed, members),
+        Some(ring) => ring.raised(size).as_ref().unwrap_or(ring).step_with(seed, members, newcomers),
         None => {
             let ring = Ring::fresh(seed, members, size);
             Step { moved: ring.slots().len() as u32, ring, forgotten: 0 }
@@ -46,6 +56,32 @@ mod tests {
         let large = next(1, Some(&small), &members(1..=60)).ring;
         let again = next(1, Some(&large), &members(1..=3)).ring;
         assert_eq!([small, large, again].map(|ring| ring.slots().len()), [4093, 16_372, 16_372]);
+    }
+
+    #[test]
+    fn changes_of_weight_forget_no_owner_and_leave_room_for_a_new_member() {
+        let mut ring = next(1, None, &members(1..=6)).ring;
+        let owned = |ring: &Ring, id: u32| ring.slots().iter().filter(|slot| slot.owner == id).count();
+        for round in 0..200 {
+            // One or two members are slow in three rounds of four.
+            let slow =
+                [0, 8].map(|shift| (mix(round) >> shift) as u32 % 12 + 1).map(|id| id * u32::from(round % 4 != 3));
+            let weight = |id: u32| if slow.contains(&id) { 1 + round as u32 % 8 } else { 32 };
+            let wanted: Vec<Member> = (1..=6).map(|id| Member { id, weight: weight(id) }).collect();
+            let step = next_weighted(1, Some(&ring), &wanted, &[]);
+            for (old, new) in ring.slots().iter().zip(step.ring.slots()) {
+                let is_kept = |id: &u32| [0, new.owner].contains(id) || new.previous.contains(id);
+                assert!(old.previous.iter().chain([&old.owner]).all(is_kept), "{old:?} {new:?}");
+            }
+            ring = step.ring;
+            let total: u32 = (1..=6).map(weight).sum();
+            for id in 1..=6 {
+                let share = (4093 * weight(id) / total) as usize;
+                assert!(owned(&ring, id).abs_diff(share) <= 20, "round {round}: {} of {share}", owned(&ring, id));
+            }
+        }
+        let grown = next_weighted(1, Some(&ring), &members(1..=7), &[7]);
+        assert_eq!((grown.forgotten, owned(&grown.ring, 7)), (0, 4093 / 7));
     }
 
     #[test]

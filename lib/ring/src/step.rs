@@ -7,6 +7,9 @@ use crate::{
 };
 use alloc::{vec, vec::Vec};
 
+/// Each pass of `even_out` can move a surplus one member further.
+const EVENING_PASSES: usize = 4;
+
 /// What a step made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
@@ -27,8 +30,14 @@ impl Ring {
     /// who has weight 0 (draining) is remembered. With nobody of weight, every slot is nobody's and remembers its last
     /// owner. `seed` is the frontend's, as for [`crate::fresh()`].
     pub fn step(&self, seed: u64, members: &[Member]) -> Step {
+        self.step_with(seed, members, None)
+    }
+
+    /// With `newcomers`, this is the step of [`crate::next_weighted`].
+    pub(crate) fn step_with(&self, seed: u64, members: &[Member], newcomers: Option<&[u32]>) -> Step {
         let members = known(members);
         let mut next = Next::new(self, &members);
+        next.newcomers = newcomers;
         let slots = self.slots().len() as u32;
         let mut walkers: Vec<Walker> = members.iter().map(|m| Walker::of(*m, seed, slots.max(1))).collect();
         if next.available(Fit::Free) > 0 {
@@ -41,6 +50,9 @@ impl Ring {
             next.hand_out(&mut walkers, Fit::Room(room));
         }
         next.hand_out(&mut walkers, Fit::Forgetful);
+        if newcomers.is_some() {
+            (0..EVENING_PASSES).for_each(|_| next.even_out());
+        }
         next.leave_to_nobody();
         let moved = self.slots().iter().zip(&next.slots).filter(|(old, new)| old.owner != new.owner).count() as u32;
         Step { ring: Ring::from_slots(next.slots), moved, forgotten: next.forgotten }
@@ -69,6 +81,8 @@ struct Next<'a> {
     /// Position in `members` of each slot's owner; None = nobody, or gone.
     owners: Vec<Option<u32>>,
     forgotten: u32,
+    /// If set, only these members may drop an owner from a slot's history. Others fill one only for half of their share.
+    newcomers: Option<&'a [u32]>,
 }
 
 impl<'a> Next<'a> {
@@ -83,6 +97,7 @@ impl<'a> Next<'a> {
             ids,
             owners,
             forgotten: 0,
+            newcomers: None,
         };
         for owner in next.owners.iter().flatten() {
             if let Some(count) = next.counts.get_mut(*owner as usize) {
@@ -126,6 +141,21 @@ impl<'a> Next<'a> {
                 i64::from(count.unwrap_or(0)) - i64::from(quota.unwrap_or(0))
             };
             if let Some(to) = living.filter_map(|id| self.ids.position(*id)).min_by_key(load) {
+                self.give(at, to);
+            }
+        }
+    }
+
+    /// Gives each surplus slot to a previous owner that has less for its weight, even if that one has its share.
+    fn even_out(&mut self) {
+        for at in 0..self.slots.len() as u32 {
+            let Some((slot, owner)) = self.slots.get(at as usize).copied().zip(self.owner(at)) else { continue };
+            let share = |i: usize| [&self.counts, &self.quotas].map(|all| u64::from(all.get(i).copied().unwrap_or(0)));
+            let [count, quota] = share(owner);
+            let has_less = |i: &usize| matches!(share(*i), [own, own_quota] if (own + 1) * quota < count * own_quota);
+            if count > quota
+                && let Some(to) = slot.previous.iter().filter_map(|id| self.ids.position(*id)).find(has_less)
+            {
                 self.give(at, to);
             }
         }
@@ -177,7 +207,14 @@ impl<'a> Next<'a> {
     }
 
     fn lacks(&self, member: usize, fit: Fit) -> bool {
-        let enough = |quota: &u32| if matches!(fit, Fit::Forgetful) { *quota / 2 } else { *quota };
+        let is_new = |ids: &[u32]| self.members.get(member).is_some_and(|member| ids.contains(&member.id));
+        let is_limited = !self.newcomers.is_none_or(is_new);
+        let enough = |quota: &u32| match fit {
+            Fit::Forgetful if is_limited => 0,
+            Fit::Room(1) if is_limited => *quota / 2,
+            Fit::Forgetful => *quota / 2,
+            _ => *quota,
+        };
         self.counts.get(member).copied() < self.quotas.get(member).map(enough)
     }
 
