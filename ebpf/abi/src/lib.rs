@@ -22,6 +22,7 @@
 //! - [`clients`]: where those of outside clients are kept
 //! - [`socket`]: what the socket hooks know and remember
 //! - [`outcome`]: accepted and failed connections per backend
+//! - [`load`]: weights and response times for adaptive balancing
 //! - [`rescue`]: addresses of dead members that clients kept
 //! - [`netpolicy`], [`connection`]: network policy, and the record of connections
 //! - [`stage`]: programs reached by tail call
@@ -60,7 +61,9 @@ pub mod stage;
 pub mod tunnel;
 pub mod tunnel6;
 
-pub use lb::{admission, clients, frontend, handover, outcome, own, policy, port_ring, port_rules, rescue, traffic};
+pub use lb::{
+    admission, clients, frontend, handover, load, outcome, own, policy, port_ring, port_rules, rescue, traffic,
+};
 
 /// The version of everything in this crate. Raised when a layout, a number or a meaning changes. Agents take over what
 /// another build pinned if they know it ([`ABI_OLDEST`]), and refuse it otherwise: nothing is reinterpreted.

@@ -23,6 +23,7 @@ pub const HOST_ONLY: &[&str] = &["remuda-agent", "remuda-orchestrator", "remuda-
 pub const CRATES: &[Crate] = &[
     Crate { directory: "ebpf/abi", rule: Rule::Only(&[]) },
     Crate { directory: "lib/ring", rule: Rule::Only(&[]) },
+    Crate { directory: "lib/load", rule: Rule::Only(&["remuda-abi"]) },
     Crate { directory: "ebpf", rule: Rule::Only(&["remuda-abi", "aya-ebpf", "aya-log-ebpf", "network-types"]) },
     Crate { directory: "ebpf/object", rule: Rule::Only(&["miniz_oxide"]) },
     Crate { directory: "ebpf/build", rule: Rule::Own(&[], &["aya", "tokio"]) },
@@ -301,7 +302,7 @@ pub struct Module {
 
 pub const MODULES: &[Module] = &[
     Module {
-        paths: &["agent/model/src/", "lib/policy/src/"],
+        paths: &["agent/model/src/", "lib/load/src/", "lib/policy/src/"],
         never: &[
             "tokio",
             "aya",

@@ -4,6 +4,7 @@ pub mod admission;
 pub mod clients;
 pub mod frontend;
 pub mod handover;
+pub mod load;
 pub mod outcome;
 pub mod own;
 pub mod policy;
