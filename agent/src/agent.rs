@@ -183,6 +183,7 @@ async fn serve(
     let agent = Agent {
         stats,
         volumes: handle,
+        loads: Arc::default(),
         health: runner.health(),
         shutdown: Shutdown { phase: reconciler.shutdown.clone(), engine: host.engine.clone() },
         node_id,

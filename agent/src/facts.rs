@@ -121,6 +121,7 @@ const FEATURES: &[&str] = &[
     remuda_api::engine::PRE_START_FEATURE,
     remuda_api::engine::HOOK_TIME_LIMIT_FEATURE,
     remuda_api::traffic::PORT_HANDOVER_FEATURE,
+    remuda_api::traffic::ADAPTIVE_FEATURE,
 ];
 /// The server keeps no more than this.
 const ROUTES_MAX: usize = 1_000;

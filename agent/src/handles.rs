@@ -41,6 +41,7 @@ pub struct Agent {
     pub stats: remuda_agent_stats::Latest,
     /// None without Docker or without a server.
     pub(crate) volumes: Option<remuda_agent_volumes::Volumes>,
+    pub(crate) loads: Arc<remuda_agent_balance::load::Exchange>,
     pub(crate) health: Health,
     pub(crate) shutdown: Shutdown,
 }

@@ -105,6 +105,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
             told.connections = None;
         }
         report.backends = seen.connections.backends.take(told.connections.is_none(), remuda_sys::clock::now_ms());
+        report.loads = seen.connections.loads.take(told.connections.is_none(), remuda_sys::clock::boot_ns());
         report.connections = seen.connections.since(&mut told.connections);
         report.peers = seen.peers.take_seen();
         report.tunnels = seen.peers.paths();

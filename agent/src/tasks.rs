@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use remuda_agent_balance::backends::Watcher;
+use remuda_agent_balance::load::Balancer;
 use remuda_agent_doctor::facts::previous;
 use remuda_agent_gossip::{gossip, probe, tunnel};
 use remuda_api::encryption::HostReport;
@@ -16,7 +17,7 @@ use remuda_throttle::Backoff;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 
-use crate::connections::{self, Connections, Recorder};
+use crate::connections::{self, Connections, Proxies, Recorder};
 use crate::encryption::{self, Encryptor};
 use crate::facts::{Host, Network, membership};
 use crate::handles::Agent;
@@ -179,12 +180,20 @@ fn start_dataplane(runner: &mut Runner, agent: &Agent, current: &watch::Sender<N
     runner.task("native routing").repeat(router, Schedule::on(agent.shown.clone()).retry(native::RETRY));
 }
 
-/// Both tasks end if their maps cannot be opened, which they report, or if the dataplane was removed.
+/// These tasks end if their maps cannot be opened, which they report, or if the dataplane was removed.
 fn start_connections(runner: &mut Runner, agent: &Agent) -> Connections {
-    let (parts, connections) = (&agent.parts, Connections::default());
+    let (parts, connections) = (&agent.parts, Connections::new(agent.loads.clone()));
     let (shown, pending) = (agent.shown.clone(), connections.backends.clone());
     let watcher = Watcher { kernel: parts.kernel.clone(), shown, pending, problems: parts.problems.clone() };
     runner.task("backend failures").may_end().run(watcher.run());
+    let balancer = Balancer {
+        kernel: parts.kernel.clone(),
+        shown: agent.shown.clone(),
+        exchange: agent.loads.clone(),
+        proxies: Proxies::new(parts.runtimes.clone()),
+        problems: parts.problems.clone(),
+    };
+    runner.task("adaptive balancing").may_end().run(balancer.run());
     let recorder = Recorder {
         connections: connections.clone(),
         dataplane: parts.dataplane(),
@@ -301,6 +310,7 @@ fn start_link(runner: &mut Runner, agent: &Agent, identity: &Arc<Identity>, seen
         let collector = images::Collector { images: store, shown: shown.clone() };
         runner.task("image cleanup").repeat(collector, Schedule::every(5 * SECOND).delayed());
     }
+    runner.task("slow backends").run(link::slow_backends::run(identity.clone(), shown.clone(), agent.loads.clone()));
     runner.task("reports").run(report::run_with_images(identity.clone(), seen, prefetched));
     let agent = agent.clone();
     runner

@@ -1,5 +1,6 @@
 //! `/metrics`, `/healthz` and `/readyz`: text over HTTP/1.1, by default on the loopback address.
 
+mod balance;
 mod catalog;
 mod endpoint;
 mod floating;
@@ -132,6 +133,7 @@ async fn snapshot(agent: &Agent) -> Snapshot {
         flow_rates: agent.flow_rates,
         snat_failures: crate::kernel::nat_failures().ok(),
         peers: agent.peers.clone(),
+        balance: agent.loads.measured(),
         dns,
         freshness: agent.parts.freshness.clone(),
     }

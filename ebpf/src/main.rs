@@ -11,13 +11,13 @@ mod entry {
         fib::TC_ACT_SHOT,
         log,
         maps::Maps,
-        open,
+        open, responses,
         skb::{Skb, TC_ACT_UNSPEC},
         sock, subprograms, xdp_md,
     };
     use aya_ebpf::{
-        macros::{btf_tracepoint, cgroup_sock, cgroup_sock_addr, classifier, xdp},
-        programs::{BtfTracePointContext, SockAddrContext, SockContext, TcContext, XdpContext},
+        macros::{btf_tracepoint, cgroup_skb, cgroup_sock, cgroup_sock_addr, classifier, xdp},
+        programs::{BtfTracePointContext, SkBuffContext, SockAddrContext, SockContext, TcContext, XdpContext},
     };
     use remuda_abi::{log::Hook, stage::Stage};
     use remuda_ebpf::{hook::Bytes, pipeline, stages, verdict::Verdict};
@@ -175,6 +175,21 @@ mod entry {
     #[aya_ebpf::macros::sock_ops]
     pub fn sock_handshake(c: aya_ebpf::programs::SockOpsContext) -> u32 {
         crate::bpf::handshakes::follow(&c);
+        1
+    }
+    #[aya_ebpf::macros::sock_ops]
+    pub fn timing_accept(c: aya_ebpf::programs::SockOpsContext) -> u32 {
+        responses::accepted(&c);
+        1
+    }
+    #[cgroup_skb(ingress)]
+    pub fn timing_ingress(c: SkBuffContext) -> i32 {
+        responses::follow(&c, true);
+        1
+    }
+    #[cgroup_skb(egress)]
+    pub fn timing_egress(c: SkBuffContext) -> i32 {
+        responses::follow(&c, false);
         1
     }
     #[btf_tracepoint(function = "tcp_receive_reset")]

@@ -188,6 +188,11 @@ pub trait Tables:
     fn set_affinity(&self, key: &AffinityKey, entry: &Affinity) -> bool;
     /// Connections of this host's endpoints to a backend, of frontends that count them.
     fn open_flows(&self, backend_id: u32) -> i64;
+    /// A hash that selects from the frontend's list by [`remuda_abi::load::Choice`]. Without weights, `random` does.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn adaptive_hash(&self, _frontend: &Frontend, _port_be: u16, _is_v6: bool, random: u32) -> u32 {
+        random
+    }
     /// May one more flow begin? Counts it if so; `cost_ns` as in [`remuda_abi::admission`], never 0.
     fn admits(&self, budget: Budget, id: u32, cost_ns: u32) -> bool;
     /// Who stands in for a member with this address.

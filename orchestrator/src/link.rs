@@ -8,6 +8,7 @@ mod discovery;
 mod images;
 mod resync;
 pub(crate) mod revocation;
+mod slow_backends;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use remuda_api::link::metadata::MetadataRequest;
 use remuda_api::link::{
     Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
     OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply, ResyncRequest, SERVICE,
+    SlowBackends, SlowBackendsRequest,
 };
 use remuda_api::resource::HostState;
 use remuda_decide::health;
@@ -219,6 +221,16 @@ impl AgentLink for Link {
         let (fleet, node_id) = self.authorise(&request)?;
         let orders = ReceiverStream::new(fleet.orders.connect(node_id));
         Ok(Response::new(Box::pin(orders.map(Ok))))
+    }
+
+    type SlowBackendsStream = Outgoing<SlowBackends>;
+
+    async fn slow_backends(
+        &self,
+        request: Request<SlowBackendsRequest>,
+    ) -> Result<Response<Self::SlowBackendsStream>, Status> {
+        let (fleet, _) = self.authorise(&request)?;
+        Ok(Response::new(Box::pin(slow_backends::stream(&fleet).map(Ok))))
     }
 
     type SessionStream = Outgoing<Frame>;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use remuda_routes::{Backend, Certificate, Changes, Update};
 
 use crate::certificates::{Certificates, Loaded};
+use crate::meter::Meters;
 use crate::names::{self, Answers};
 use crate::table::{Route, Table};
 use crate::upstream::Upstream;
@@ -25,6 +26,7 @@ pub(crate) struct Builder {
     /// The upstreams that have DNS names, which are built again when an answer changes.
     named: BTreeMap<String, remuda_routes::Upstream>,
     answers: Answers,
+    pub(crate) meters: Meters,
     certificates: BTreeMap<String, Loaded>,
     /// Why a route, upstream or certificate is not served, by its kind and name.
     problems: BTreeMap<(&'static str, String), String>,
@@ -122,6 +124,7 @@ impl Builder {
             }
         }
         let upstream = Upstream::new(name, source, &resolved).map_err(report).ok()?;
+        let upstream = upstream.with_meters(&source.adaptive, &mut self.meters);
         Some(upstream.with_counts_of(self.upstreams.get(name).map(Arc::as_ref)))
     }
 

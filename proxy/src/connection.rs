@@ -25,6 +25,7 @@ use crate::relay::relay;
 use crate::shared::{Admission, Shared};
 use crate::socket::{Replay, Stream};
 use crate::table::{Route, Table};
+use crate::timed::Timed;
 use crate::{backend, serve};
 
 /// The content type of a TLS handshake record.
@@ -236,9 +237,17 @@ async fn forward(mut stream: Box<dyn Stream>, client: Arc<Client>, target: Targe
     }
     let connected = Box::pin(backend::connect(|| record.upstream())).await;
     match connected {
-        Ok((mut backend, address)) => {
+        Ok((mut backend, address, meter)) => {
             record.backend = Some(address);
-            record.bytes = relay((&mut *stream, Bytes::new()), (&mut backend, Bytes::new())).await;
+            let mut timed;
+            let backend: &mut dyn Stream = match &meter {
+                Some(meter) => {
+                    timed = Box::new(Timed::new(&mut backend, meter));
+                    &mut *timed
+                }
+                None => &mut backend,
+            };
+            record.bytes = relay((&mut *stream, Bytes::new()), (backend, Bytes::new())).await;
         }
         Err(failure) => drop(failed(&mut record, failure)),
     }

@@ -18,6 +18,7 @@ mod headers;
 mod listener;
 mod lock;
 mod log;
+mod meter;
 pub mod metrics;
 mod middleware;
 mod names;
@@ -35,6 +36,7 @@ mod stack;
 mod streams;
 mod subscriber;
 mod table;
+mod timed;
 mod upstream;
 
 /// For the comparison with hyper's client.

@@ -1,4 +1,4 @@
-//! Chooses among the backends of a route: by weight, by sticky cookie, and around those that failed.
+//! Chooses among the backends of a route: by weight, by load, by sticky cookie, and around those that failed.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use http::{HeaderMap, HeaderValue, header};
-use remuda_routes::{BackendProtocol, BackendTls, Cookie, SameSite};
+use remuda_load::kernel::{CANDIDATES_MAX, Choice, candidate};
+use remuda_routes::{AdaptiveBackend, BackendProtocol, BackendTls, Cookie, SameSite};
 use remuda_sys::clock::boot_ns;
 
 use crate::backend::{Connector, Trust};
+use crate::meter::{Meter, Meters};
 
 /// How long a backend that accepted no connection is avoided. Health checks remove it for longer.
 const AVOID_NS: u64 = 3_000_000_000;
@@ -43,6 +45,7 @@ pub(crate) struct Backend {
     avoid_until_ns: AtomicU64,
     /// Its responses since the agent last read them: the others, then those with a 5xx status.
     responses: Arc<[AtomicU64; 2]>,
+    adaptive: Option<(AdaptiveBackend, Arc<Meter>)>,
 }
 
 /// Backends with the same key share their connections.
@@ -84,6 +87,7 @@ impl Upstream {
                 weight_end: total_weight,
                 id: (crate::digest::short(format!("{name} {address}").as_bytes()) >> 64) as u64,
                 responses: Default::default(),
+                adaptive: None,
                 avoid_until_ns: AtomicU64::new(0),
             });
         }
@@ -104,6 +108,14 @@ impl Upstream {
         self
     }
 
+    pub(crate) fn with_meters(mut self, adaptive: &[AdaptiveBackend], meters: &mut Meters) -> Upstream {
+        let adaptive: HashMap<_, _> = adaptive.iter().map(|one| (one.ip, one)).collect();
+        for backend in &mut self.backends {
+            backend.adaptive = adaptive.get(&backend.address.ip()).map(|one| (**one, meters.get(one.id)));
+        }
+        self
+    }
+
     /// The next backend. It is one that failed recently, or the one in `failed`, only if there is no other.
     pub(crate) fn choose(&self, failed: Option<SocketAddr>) -> Option<&Backend> {
         if self.total_weight == 0 {
@@ -116,9 +128,28 @@ impl Upstream {
             let point = (u128::from(turn.wrapping_mul(GOLDEN_STEP)) * u128::from(self.total_weight)) >> 32;
             self.backends.partition_point(|backend| u128::from(backend.weight_end) <= point)
         };
-        let (before, after) = self.backends.split_at(first);
+        let (before, after) = self.backends.split_at(self.by_load(first, turn, failed).unwrap_or(first));
         let others = || after.iter().chain(before).filter(|b| b.weight > 0 && Some(b.address) != failed);
         others().find(|backend| !backend.is_avoided()).or_else(|| others().next()).or(after.first())
+    }
+
+    /// The position of the backend that takes the place of the one at `first`. `None` unless that one is adaptive.
+    fn by_load(&self, first: usize, turn: u32, failed: Option<SocketAddr>) -> Option<usize> {
+        let Backend { adaptive: Some((own, _)), weight, .. } = self.backends.get(first)? else { return None };
+        let (count, start, now_ns) = (self.backends.len() as u32, first as u32, boot_ns());
+        let mut choice = Choice::new(start, (now_ns as u32).wrapping_add(turn).wrapping_mul(GOLDEN_STEP));
+        for position in (0..count.min(CANDIDATES_MAX)).filter_map(|index| candidate(start, index, count)) {
+            let backend = &self.backends[position as usize];
+            if let Some((other, meter)) = &backend.adaptive
+                && (other.group, backend.weight) == (own.group, *weight)
+                && Some(backend.address) != failed
+                && !backend.is_avoided()
+                && !choice.consider(position, meter.weight(now_ns).unwrap_or(other.resting), meter.open(now_ns))
+            {
+                break;
+            }
+        }
+        Some(choice.result() as usize)
     }
 
     /// The backend that a request's cookie names, if it can still be used.
@@ -146,6 +177,11 @@ impl Backend {
             None => self.address.to_string(),
         };
         host.try_into().ok()
+    }
+
+    /// `None` unless the backend is adaptive.
+    pub(crate) fn meter(&self) -> Option<&Arc<Meter>> {
+        self.adaptive.as_ref().map(|(_, meter)| meter)
     }
 
     pub(crate) fn count_response(&self, is_server_error: bool) {

@@ -76,6 +76,7 @@ use self::host::state::HostState;
 pub use self::interfaces::Interfaces;
 use self::lb::audit::{self, Audit};
 use self::lb::balance::{self, Balance};
+pub use self::lb::loads::LoadMaps;
 pub use self::lb::outcomes::OutcomeMaps;
 pub use self::lb::refusals;
 use self::lb::state::LbState;

@@ -1,8 +1,9 @@
 //! Switches the programs that follow connections to backends on and off.
 
+use remuda_abi::names::program;
 use remuda_abi::outcome::HOST_EJECTS;
 
-use crate::host::cgroup;
+use crate::lb::loads::LoadMaps;
 use crate::lb::outcomes::OutcomeMaps;
 use crate::{Kernel, KernelError};
 
@@ -14,10 +15,15 @@ impl Kernel {
     /// Sets whether the handshakes of sockets are followed, and whether the connect hooks avoid failing backends.
     pub fn watch_backends(&mut self, follows_sockets: bool, ejects: bool) -> Result<(), KernelError> {
         self.maps.set_flag(HOST_EJECTS, ejects)?;
-        if follows_sockets {
-            self.programs.attach_handshakes(cgroup::v2_root()?)
-        } else {
-            self.programs.detach_handshakes()
-        }
+        self.programs.switch_hooks(&[program::SOCK_HANDSHAKE], follows_sockets)
+    }
+
+    pub fn load_maps(&self) -> Result<LoadMaps, KernelError> {
+        LoadMaps::open(&self.pins)
+    }
+
+    /// Sets whether the responses of backends are timed.
+    pub fn time_responses(&mut self, is_on: bool) -> Result<(), KernelError> {
+        self.programs.switch_hooks(&program::RESPONSES, is_on)
     }
 }

@@ -1,6 +1,7 @@
 //! The connection record: which service connects to which. The kernel counts, and this module sums, stores and reports.
 
 mod backends;
+mod proxies;
 mod record;
 mod resolve;
 
@@ -10,11 +11,13 @@ use std::time::Duration;
 
 use remuda_abi::addr::PROTO_TCP;
 use remuda_agent_balance::backends::Pending;
+use remuda_agent_balance::load::Exchange;
 use remuda_agent_model::shown::Shown;
 use remuda_api::policy::ConnectionCount;
 use remuda_sys::clock::now_ms;
 use tokio::sync::watch;
 
+pub(crate) use self::proxies::Proxies;
 use self::record::Record;
 pub(crate) use self::resolve::rule_names;
 use self::resolve::{Directories, Directory};
@@ -37,9 +40,14 @@ const ESTABLISHED: u8 = 1;
 pub(crate) struct Connections {
     record: Arc<Mutex<Record>>,
     pub(crate) backends: Arc<Pending>,
+    pub(crate) loads: Arc<Exchange>,
 }
 
 impl Connections {
+    pub(crate) fn new(loads: Arc<Exchange>) -> Connections {
+        Connections { loads, ..Connections::default() }
+    }
+
     /// The records for a report: those that changed since `version`, or all without one. `version` is advanced.
     pub(crate) fn since(&self, version: &mut Option<u64>) -> Vec<ConnectionCount> {
         let (counts, current) = self.lock().since(*version, now_ms());
@@ -74,11 +82,11 @@ impl Recorder {
             return;
         }
         let (mut directories, mut is_unsaved) = (Directories::default(), false);
-        let mut proxies = backends::Proxies::default();
+        let mut proxies = Proxies::new(self.runtimes.clone());
         for reading in 0_u64.. {
             let Some(assignment) = self.shown.borrow().told.clone() else { return };
             let taken = maps.take_connections().inspect_err(|error| tracing::debug!(%error)).unwrap_or_default();
-            let responses = proxies.take_responses(&assignment, &self.runtimes).await;
+            let responses = proxies.take_responses(&assignment).await;
             let has_counts = !taken.is_empty() || !responses.is_empty();
             if reading == 0 || (has_counts && assignment.generation != directories.0[0].generation) {
                 directories.0.swap(0, 1);

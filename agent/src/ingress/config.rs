@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use remuda_api::assignment::{Blob, Endpoint, TargetPort};
+use remuda_agent_balance::load;
+use remuda_api::assignment::{Assignment, Blob, Endpoint, Service, TargetPort};
 use remuda_api::ingress::BLOB_PREFIX;
 use remuda_api::traffic::WEIGHT_DEFAULT;
 use remuda_routes::part::{Part, Target, Targets};
-use remuda_routes::{Backend, BackendProtocol, Config, Touched, Upstream};
+use remuda_routes::{AdaptiveBackend, Backend, BackendProtocol, Config, Touched, Upstream};
 
 use crate::told::Told;
 
@@ -47,6 +48,9 @@ impl Assembly {
         let mut stale = BTreeSet::new();
         if !Arc::ptr_eq(assignment.rest(), self.assignment.rest()) {
             self.error = self.set_parts(&assignment.rest().blobs, &mut stale).err();
+        }
+        if !load::have_same_zones(assignment.rest(), self.assignment.rest()) {
+            stale.extend(self.targets.keys().cloned());
         }
         for id in assignment.touched(&self.assignment, []) {
             let users = self.users.range((id, String::new())..).take_while(|(service_id, _)| *service_id == id);
@@ -137,6 +141,7 @@ impl Assembly {
         let weighted = services.endpoints.iter().filter(|endpoint| endpoint.serving && endpoint.weight != 0);
         let weights: HashMap<IpAddr, u32> =
             weighted.filter_map(|one| Some((one.ip.parse().ok()?, one.weight))).collect();
+        let by_load = adaptive_backends(self.assignment.rest(), &services);
         for name in upstreams {
             let Some(targets) = self.targets.get(&name) else { continue };
             let fixed = targets.addresses.iter().copied();
@@ -154,11 +159,34 @@ impl Assembly {
             }
             let sleeping = targets.services.iter().filter_map(|one| vips.get(&one.service_id).copied()).collect();
             let (protocol, tls) = (targets.protocol, targets.tls.clone());
-            let upstream = Upstream { backends, protocol, sleeping, names, tls, other_protocols };
+            let adaptive =
+                targets.services.iter().filter_map(|one| by_load.get(&one.service_id)).flatten().copied().collect();
+            let upstream = Upstream { backends, protocol, sleeping, names, tls, other_protocols, adaptive };
             self.config.upstreams.insert(name.clone(), upstream);
             self.touched.upstreams.insert(name);
         }
     }
+}
+
+/// The serving containers of the adaptive services in `part`, by service ID.
+fn adaptive_backends(hosts: &Assignment, part: &Assignment) -> HashMap<u32, Vec<AdaptiveBackend>> {
+    let mut by_service: HashMap<u32, Vec<&Endpoint>> = HashMap::new();
+    for endpoint in part.endpoints.iter().filter(|endpoint| endpoint.serving) {
+        by_service.entry(endpoint.service_id).or_default().push(endpoint);
+    }
+    let of = |service: &Service| {
+        let serving = || by_service.get(&service.id).into_iter().flatten().copied();
+        let backends = serving().zip(load::members(hosts, service, serving())).filter_map(|(endpoint, member)| {
+            Some(AdaptiveBackend::new(
+                endpoint.ip.parse().ok()?,
+                member.id,
+                (service.id, member.is_canary),
+                member.resting,
+            ))
+        });
+        (service.id, backends.collect())
+    };
+    part.services.iter().filter(|service| load::is_adaptive(service)).map(of).collect()
 }
 
 /// A container port, and what the proxy speaks there.
@@ -183,7 +211,7 @@ fn earlier_targets(endpoints: &[Endpoint]) -> HashMap<(u32, IpAddr), Vec<(Port, 
 
 #[cfg(test)]
 mod ingress_control {
-    use remuda_api::assignment::{Assignment, Delta, EndpointPorts, RoutePort};
+    use remuda_api::assignment::{Delta, EndpointPorts, RoutePort};
     use remuda_routes::{Route, Settings};
 
     use super::*;

@@ -15,6 +15,7 @@ pub(crate) mod metadata;
 pub(crate) mod packed;
 mod servers;
 pub(crate) mod skimmed;
+pub(crate) mod slow_backends;
 mod tls;
 mod token;
 

@@ -99,6 +99,21 @@ pub const FLOATING_ANNOUNCEMENTS: Metric = Metric::counter(
     &[],
     "Gratuitous ARP requests and unsolicited neighbour advertisements that this host sent.",
 );
+pub(super) const BALANCE_SHARE: Metric = Metric::gauge(
+    "remuda_balance_share_ratio",
+    &["backend"],
+    "A backend's part of the recent connections and requests from this host to its adaptive service.",
+);
+pub(super) const BALANCE_RESPONSE_SECONDS: Metric = Metric::gauge(
+    "remuda_balance_response_seconds",
+    &["backend"],
+    "Geometric mean of a backend's recent response times to this host's clients.",
+);
+pub(super) const BALANCE_WEIGHT: Metric = Metric::gauge(
+    "remuda_balance_weight_ratio",
+    &["backend", "condition"],
+    "A backend's weight on this host, from 0 to 1. The condition, such as `slow` or `other-zone`, explains it.",
+);
 pub const TUNNEL_FAULT: Metric = Metric::gauge(
     "remuda_tunnel_fault",
     &["peer", "cause"],
@@ -182,6 +197,9 @@ pub const ALL: &[Metric] = &[
     FLOATING_TAKEOVERS,
     FLOATING_CONFLICTS,
     FLOATING_ANNOUNCEMENTS,
+    BALANCE_SHARE,
+    BALANCE_RESPONSE_SECONDS,
+    BALANCE_WEIGHT,
     TUNNEL_FAULT,
     TUNNEL_MTU_BYTES,
     TUNNEL_RTT_SECONDS,

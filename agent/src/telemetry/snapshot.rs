@@ -33,6 +33,7 @@ pub(super) struct Snapshot {
     /// None if the kernel does not report it.
     pub(super) snat_failures: Option<u64>,
     pub(super) peers: Peers,
+    pub(super) balance: Vec<remuda_agent_balance::load::Measured>,
     /// None until the DNS server has started.
     pub(super) dns: Option<Stats>,
     pub(super) freshness: Freshness,
@@ -63,6 +64,7 @@ impl Snapshot {
         add_peers(&mut scrape, self.peers.counts());
         let node_id = self.shown.told.as_ref().map_or(0, |told| told.rest().node_id);
         super::floating::add(&mut scrape, self.peers.floating(), node_id);
+        super::balance::add(&mut scrape, &self.balance, self.shown.told.as_ref());
         let nodes = self.shown.told.as_ref().map(|told| told.rest().nodes.as_slice());
         tunnel::add(&mut scrape, &self.peers.paths(), nodes.unwrap_or_default());
         if let Some(stats) = &self.dns {

@@ -163,6 +163,12 @@ pub mod map {
     pub const WATCHED: &str = "WATCHED";
     /// Hash: [`crate::outcome::OutcomeKey`] -> [`crate::outcome::Outcomes`].
     pub const OUTCOMES: &str = "OUTCOMES";
+    /// Hash: backend id (u32) -> [`crate::load::Weight`].
+    pub const WEIGHTS: &str = "WEIGHTS";
+    /// Hash: backend id (u32), with or without [`crate::load::LOAD_ACCEPTED`] -> [`crate::load::Load`].
+    pub const LOADS: &str = "LOADS";
+    /// Array of [`crate::load::OPENING_SLOTS`]: [`crate::load::Opening`].
+    pub const OPENINGS: &str = "OPENINGS";
 
     /// Program array: [`crate::stage::Stage`] -> its program.
     pub const STAGES: &str = "STAGES";
@@ -264,6 +270,9 @@ pub mod map {
         ATTEMPTS,
         WATCHED,
         OUTCOMES,
+        WEIGHTS,
+        LOADS,
+        OPENINGS,
         AYA_LOGS,
         LOG_DECISION,
         LOG_TC,
@@ -319,6 +328,8 @@ pub mod program {
     pub const SOCK_RELEASE: &str = "sock_release";
     /// cgroup sock_ops program, at the same place: follows handshakes. It is loaded only while a service is watched.
     pub const SOCK_HANDSHAKE: &str = "sock_handshake";
+    /// cgroup programs, at the same place: they time responses, and are loaded only while a service is adaptive.
+    pub const RESPONSES: [&str; 3] = ["timing_accept", "timing_ingress", "timing_egress"];
     /// BTF tracepoint [`TCP_RECEIVE_RESET`], all of the host: a socket's connection is reset by its peer.
     pub const SOCK_RESET: &str = "sock_reset";
     pub const TCP_RECEIVE_RESET: &str = "tcp_receive_reset";

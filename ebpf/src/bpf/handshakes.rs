@@ -43,6 +43,7 @@ macro_rules! field {
         unsafe { (&raw const (*$c.ops).$($path)+).read_volatile() }
     };
 }
+pub(crate) use field;
 
 #[inline(always)]
 pub fn follow(c: &SockOpsContext) {
@@ -118,7 +119,7 @@ fn is_client(c: &SockOpsContext) -> bool {
 
 /// `None` for an IPv6 address outside the fleet's prefix.
 #[inline(always)]
-fn peer(c: &SockOpsContext) -> Option<OutcomeKey> {
+pub fn peer(c: &SockOpsContext) -> Option<OutcomeKey> {
     // The kernel stores the port as a 32-bit number in network order.
     let port_be = (u32::from_be(field!(c, remote_port)) as u16).to_be();
     let (ip4_be, last_be) = (field!(c, remote_ip4), field!(c, remote_ip6[3]));

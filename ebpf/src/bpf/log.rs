@@ -244,7 +244,9 @@ fn write_packet(d: &Decision) {
 /// Logs the decision of a socket hook if `LOG` is true. `peer.real_ip_be` is 0 if the call was rejected.
 ///
 /// `is_native`: the addresses are the last words of addresses in the fleet's IPv6 prefix.
-#[inline(always)]
+///
+/// VERIFIER: not inlined, because the choice of a backend needs the stack that the record would take.
+#[inline(never)]
 pub fn socket<const LOG: bool>(hook: Hook, endpoint_id: u32, proto: u8, is_native: bool, peer: &Peer) {
     const MAPPED_PREFIX_BE: [u32; 3] = [0, 0, 0xffff_u32.to_be()];
     // A record has no room for a dialled IPv6 address outside the fleet's prefix.

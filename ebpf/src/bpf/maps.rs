@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::bpf::{clock, flow_table, names, open, remembered, tell};
+use crate::bpf::{clock, flow_table, load, names, open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -353,6 +353,11 @@ impl Tables for Maps {
     fn open_flows(&self, backend_id: u32) -> i64 {
         // SAFETY: copied at once; an aligned word.
         unsafe { OPEN_FLOWS.get(backend_id) }.copied().unwrap_or(0)
+    }
+    #[inline(always)]
+    fn adaptive_hash(&self, frontend: &Frontend, port_be: u16, is_v6: bool, random: u32) -> u32 {
+        let ports_be = u32::from(frontend.target_port_be) << 16 | u32::from(port_be);
+        load::adaptive_hash(frontend.list_base, frontend.list_count, ports_be, is_v6.into(), random)
     }
     #[inline(always)]
     fn admits(&self, budget: Budget, id: u32, cost_ns: u32) -> bool {

@@ -7,7 +7,9 @@
 //! written once per socket.
 
 use crate::bpf::{
-    connections, log,
+    connections,
+    load::begin_request,
+    log,
     maps::{DIALLED6, Maps, NETNS, PEER, REV, SEEN, count},
     open::count_open,
 };
@@ -17,11 +19,13 @@ use aya_ebpf::{
     helpers::generated::{bpf_get_netns_cookie, bpf_get_prandom_u32, bpf_get_socket_cookie, bpf_set_retval},
     programs::SockAddrContext,
 };
+use core::hint::black_box;
 use remuda_abi::{
     addr::{Ip6, PROTO_TCP, PROTO_UDP, RELAY_IP_BE},
     counter::Counter,
     frontend::is_address_id,
     hash::socket_hash,
+    load::COUNTED_ADAPTIVE,
     log::Hook,
     socket::*,
     traffic::Failure,
@@ -51,33 +55,40 @@ pub fn connect(c: &SockAddrContext, v6: bool) -> i32 {
     // VERIFIER: one test at the start selects a copy of the hook, so the copy without the log has no further cost.
     let code = if log::is_on() { on_connect::<true>(c, e, v6) } else { on_connect::<false>(c, e, v6) };
     if e.flags & SOCKET_HOST == 0 {
-        connections::connected(c, v6, e.endpoint_id, proto(c), code == ALLOW, || cookie(c));
+        if v6 {
+            count_connect6(c.sock_addr, e.endpoint_id, code == ALLOW);
+        } else {
+            connections::connected(c, V4, e.endpoint_id, proto(c), code == ALLOW, || cookie(c));
+        }
     }
     code
+}
+
+/// VERIFIER: not inlined, because [`choose6`] needs the stack that this would take.
+#[inline(never)]
+fn count_connect6(sock_addr: *mut bpf_sock_addr, endpoint_id: u32, has_backend: bool) {
+    let c = &SockAddrContext::new(sock_addr);
+    connections::connected(c, V6, endpoint_id, proto(c), has_backend, || cookie(c));
 }
 
 #[inline(always)]
 fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool) -> i32 {
     let proto = proto(c);
-    let Some(mut to) = destination(c, e, v6, proto) else { return ALLOW };
+    let Some(to) = destination(c, e, v6, proto) else { return ALLOW };
     let Destination { ip_be, port_be, is_v6: is_native, .. } = to;
-    // SAFETY: no arguments.
-    let random = unsafe { bpf_get_prandom_u32() };
-    let meant_be = meant(&Maps, e, ip_be);
-    to.ip_be = meant_be;
-    match resolve(&Maps, e, &to, proto, Choice::Free(random)) {
+    let (meant_be, chosen) = if v6 { choose6(e, to, proto) } else { choose(e, to, proto) };
+    match chosen {
         To::Leave => {}
         To::Refuse => return reject::<LOG>(Hook::Connect, e, proto, Address { ip_be, port_be, is_native }),
         To::Unserved { traffic } => {
             if proto == PROTO_UDP
-                && let Some(real_ip_be) = per_packet_peer(&Maps, e, meant_be, 0)
-                && leads_to_dialled(&Maps, e, real_ip_be, meant_be, port_be)
+                && let real_ip_be @ 1.. = frontend_peer(e, meant_be, port_be.into(), 0)
             {
                 // The `endpoint` program rejects each datagram until the service has a backend.
                 let note = Peer { dialled_ip_be: ip_be, real_ip_be, dialled_port_be: port_be, real_port_be: port_be };
                 remember_udp(c, note);
                 count(reason(ip_be, meant_be));
-                put(c, v6, real_ip_be, port_be);
+                put_backend(c, v6, is_native, &note);
                 log::socket::<LOG>(Hook::Connect, e.endpoint_id, proto, is_native, &note);
                 return ALLOW;
             }
@@ -92,13 +103,14 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
             // The `endpoint` program chooses again, and could choose a backend that it cannot reach from the host.
             if proto == PROTO_UDP
                 && !(is_off_overlay && e.flags & SOCKET_HOST != 0)
-                && let Some(frontend_ip_be) = datagram_peer(&Maps, e, meant_be, real_ip_be, 0)
-                && leads_to_dialled(&Maps, e, frontend_ip_be, meant_be, port_be)
+                && let frontend_ip_be @ 1.. = frontend_peer(e, meant_be, port_be.into(), real_ip_be)
             {
                 // The `endpoint` program chooses the backend and counts the flow.
                 (note.real_ip_be, note.real_port_be) = (frontend_ip_be, port_be);
             } else {
-                if counted_id != 0 {
+                if counted_id & COUNTED_ADAPTIVE != 0 {
+                    begin_request(cookie(c), counted_id & !COUNTED_ADAPTIVE);
+                } else if counted_id != 0 {
                     count_open(c, counted_id);
                 }
                 Maps.flow_began(traffic);
@@ -114,6 +126,99 @@ fn on_connect<const LOG: bool>(c: &SockAddrContext, e: &SocketEndpoint, v6: bool
         }
     }
     ALLOW
+}
+
+/// The address that a connecting socket means, and where to connect it.
+#[inline(always)]
+fn choose(e: &SocketEndpoint, mut to: Destination, proto: u8) -> (u32, To) {
+    // SAFETY: no arguments.
+    let random = unsafe { bpf_get_prandom_u32() };
+    to.ip_be = meant(&Maps, e, to.ip_be);
+    (to.ip_be, resolve(&Maps, e, &to, proto, Choice::Free(random)))
+}
+
+/// Carries a [`Destination`] to [`choose_in_place`], and the fields of a [`To`] back. VERIFIER: plain words, because the kernel
+/// rejects padding and absent fields that were never written. One buffer, because four nested calls share 512 bytes of stack.
+type Words = [u32; 5];
+const _: () =
+    assert!(size_of::<Destination>() <= size_of::<Words>() && align_of::<Destination>() <= align_of::<Words>());
+
+/// The variants of [`To`].
+const TO_LEAVE: u32 = 0;
+const TO_REFUSE: u32 = 1;
+const TO_UNSERVED: u32 = 2;
+const TO_BACKEND: u32 = 3;
+
+/// [`choose`] for an IPv6 socket. VERIFIER: inlined, it would be checked for each kind of address that such a socket names.
+#[inline(always)]
+fn choose6(e: &SocketEndpoint, to: Destination, proto: u8) -> (u32, To) {
+    // VERIFIER: LLVM would write zeros that it knows of by a call of `memset`, and omit those that it overwrites.
+    let mut words: Words = [black_box(0); _];
+    black_box(&mut words);
+    // SAFETY: size and alignment are asserted above, and zeros are a valid value.
+    let stored = unsafe { &mut *(&raw mut words).cast::<Destination>() };
+    *stored = to;
+    let meant_be = meant(&Maps, e, to.ip_be);
+    stored.ip_be = meant_be;
+    let variant = choose_in_place(e, &raw mut words, proto.into());
+    let chosen = match (variant, words) {
+        (TO_BACKEND, [traffic, ip_be, port_be, counted_id, is_off_overlay]) => {
+            To::Backend { ip_be, port_be: port_be as u16, traffic, counted_id, is_off_overlay: is_off_overlay != 0 }
+        }
+        (TO_UNSERVED, [traffic, ..]) => To::Unserved { traffic },
+        (TO_REFUSE, _) => To::Refuse,
+        _ => To::Leave,
+    };
+    (meant_be, chosen)
+}
+
+/// [`black_box`] for a pointer, without a slot on the stack.
+#[inline(always)]
+fn opaque<T>(pointer: *mut T) -> *mut T {
+    let mut address = pointer.expose_provenance();
+    // SAFETY: changes nothing.
+    unsafe { core::arch::asm!("{0} = {0}", inout(reg) address, options(nostack)) };
+    core::ptr::with_exposed_provenance_mut(address)
+}
+
+/// Returns the variant of the result.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn choose_in_place(e: *const SocketEndpoint, words: *mut Words, proto: u32) -> u32 {
+    // SAFETY: a map value and the caller's stack. VERIFIER: the kernel requires the tests for null.
+    let Some(e) = (unsafe { opaque(e.cast_mut()).as_ref() }) else { return TO_LEAVE };
+    // SAFETY: as above.
+    let Some(words) = (unsafe { opaque(words).as_mut() }) else { return TO_LEAVE };
+    // SAFETY: the caller has written a `Destination` there. The helper has no arguments.
+    let (to, random) = unsafe { (&*words.as_ptr().cast(), bpf_get_prandom_u32()) };
+    match resolve(&Maps, e, to, proto as u8, Choice::Free(random)) {
+        To::Leave => TO_LEAVE,
+        To::Refuse => TO_REFUSE,
+        To::Unserved { traffic } => {
+            words[0] = traffic;
+            TO_UNSERVED
+        }
+        To::Backend { ip_be, port_be, traffic, counted_id, is_off_overlay } => {
+            *words = [traffic, ip_be, port_be.into(), counted_id, is_off_overlay.into()];
+            TO_BACKEND
+        }
+    }
+}
+
+/// The address at which a connected UDP socket's datagrams are translated one by one, or 0 if there is none.
+/// `backend_ip_be` is 0 if the frontend has no backend.
+///
+/// VERIFIER: a global function, so it is checked once and not for each path through the choice of a backend.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn frontend_peer(e: *const SocketEndpoint, ip_be: u32, port_be: u32, backend_ip_be: u32) -> u32 {
+    // SAFETY: a map value. VERIFIER: the kernel requires the test for null, which LLVM knows to be needless.
+    let Some(e) = (unsafe { black_box(e).as_ref() }) else { return 0 };
+    let peer_ip_be = match backend_ip_be {
+        0 => per_packet_peer(&Maps, e, ip_be, 0),
+        _ => datagram_peer(&Maps, e, ip_be, backend_ip_be, 0),
+    };
+    peer_ip_be.filter(|peer_ip_be| leads_to_dialled(&Maps, e, *peer_ip_be, ip_be, port_be as u16)).unwrap_or(0)
 }
 
 /// UDP sockets that name their peer with every datagram: a socket keeps its backend while that serves the frontend.

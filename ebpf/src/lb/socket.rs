@@ -16,8 +16,9 @@ use remuda_abi::{
     },
     admission::Budget,
     counter::DropReason,
-    frontend::{Backend, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, Frontend, Policy, backend_port_be, is_address_id},
+    frontend::{Backend, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, Frontend, FrontendKey, Policy, backend_port_be},
     host::HOST_RESCUES,
+    load::COUNTED_ADAPTIVE,
     netpolicy::HOST_POLICY,
     route::{Route, RouteKind},
     socket::*,
@@ -40,7 +41,7 @@ pub enum To {
         port_be: u16,
         /// The cell of the frontend dialled.
         traffic: u32,
-        /// The backend whose open connections this one is counted among; 0 = none's.
+        /// The backend whose open connections this one is counted among; 0 = none's. It can have [`COUNTED_ADAPTIVE`].
         counted_id: u32,
         /// The frontend has [`FRONTEND_OFF_OVERLAY`].
         is_off_overlay: bool,
@@ -153,8 +154,9 @@ pub fn resolve<T: Tables>(t: &T, e: &SocketEndpoint, to: &Destination, proto: u8
         return fixed(ip_be, METADATA_LISTEN_PORT.to_be());
     } else {
         let Some(f) = published(t, e, to, proto) else { return To::Leave };
-        // The host's own stack, or the host that has the address, handles these as for an outside client.
-        if is_v6 && (f.list_count == 0 || f.flags & FRONTEND_OFF_OVERLAY != 0) {
+        // The host's own stack, or the host that has the address, handles these as for an outside client. A UDP socket
+        // would then miss the first backend.
+        if is_v6 && ((f.list_count == 0 && proto != PROTO_UDP) || f.flags & FRONTEND_OFF_OVERLAY != 0) {
             return To::Leave;
         }
         // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
@@ -184,11 +186,11 @@ fn published<T: Tables>(t: &T, e: &SocketEndpoint, to: &Destination, proto: u8) 
         return None;
     }
     let is_loopback = u32::from_be(ip_be) >> 24 == 127;
-    let route = match () {
-        () if to.is_host6() => Some(to.route6),
-        () if is_loopback => None,
-        () => Addresses::<V4>::route(t, e.vni, ip_be),
-    };
+    // VERIFIER: never `None`, whose contents LLVM takes from registers that were never written. No entry has the kind 0.
+    let route = Some(match to.is_host6() || is_loopback {
+        true => to.route6,
+        false => Addresses::<V4>::route(t, e.vni, ip_be).unwrap_or_default(),
+    });
     // 127.0.0.0/8 is a host address for the host's own processes.
     let is_host_address = if is_loopback { e.flags & SOCKET_HOST != 0 } else { lb::is_host_address(route) };
     if !is_host_address {
@@ -252,8 +254,8 @@ fn is_at_relay(frontend: &Frontend) -> bool {
 /// Whether `peer_ip_be`, a result of [`per_packet_peer`], leads to the UDP port that a socket has dialled.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn leads_to_dialled<T: Tables>(t: &T, e: &SocketEndpoint, peer_ip_be: u32, ip_be: u32, port_be: u16) -> bool {
-    let shared = lb::published_key(e.vni, PROTO_UDP, port_be, None);
-    peer_ip_be != RELAY_IP_BE || lb::at_address::<V4, T>(t, shared, ip_be).is_some_and(|f| is_at_relay(&f))
+    // The socket has reached the shared entry, unless its address has one of its own.
+    peer_ip_be != RELAY_IP_BE || t.frontend(&FrontendKey::vip_port(e.vni, ip_be, port_be, PROTO_UDP)).is_none()
 }
 
 /// The cell of a connection that belongs to no frontend. It is beyond the end of map TRAFFIC, so nothing is counted.
@@ -295,14 +297,11 @@ pub fn datagram_peer<T: Tables>(
 }
 
 /// The address at which the `endpoint` program translates a socket's datagrams for the frontend at `ip_be`, if there is one.
+/// Over IPv6, it is the last word of an address in the fleet's prefix.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn per_packet_peer<T: Tables>(t: &T, e: &SocketEndpoint, ip_be: u32, _bound_ip_be: u32) -> Option<u32> {
     if e.flags & SOCKET_HOST == 0 {
         return Some(ip_be);
-    }
-    // The relay address exists only in IPv4.
-    if is_address_id(ip_be) {
-        return None;
     }
     if ip_be & e.vip_mask_be == e.vip_net_be {
         return Some(ip_be);
@@ -319,12 +318,14 @@ fn backend<T: Tables>(t: &T, e: &SocketEndpoint, f: &Frontend, to: &Destination,
         Choice::Free(random) => (random, true),
         Choice::Fixed(of_socket) => (of_socket, false),
     };
+    let is_adaptive = is_counted && f.policy == Policy::Adaptive as u8 && proto == PROTO_TCP;
+    let any = if is_adaptive { t.adaptive_hash(f, port_be, to.is_v6, any) } else { any };
     let dialler = Dialler { any, endpoint_id: e.endpoint_id, port_be, proto, is_counted };
     let is_counted = is_counted && f.policy == Policy::Least as u8;
     match policy::inside(t, f, &dialler) {
         Ok(first) => {
             let (id, b) = lb::eject::around(t, f, &dialler, to.is_v6, first);
-            at(f, &b, port_be, if is_counted { id } else { 0 })
+            at(f, &b, port_be, if is_adaptive { id | COUNTED_ADAPTIVE } else { id * u32::from(is_counted) })
         }
         // The `endpoint` program drops its packets.
         Err(DropReason::NoLocalBackend | DropReason::ServiceAsleep) => To::Leave,

@@ -26,6 +26,7 @@ const METHODS: &[(&str, &str, &str, &str, Streaming)] = &[
     ("assign_skimmed", "Assign", "AssignRequest", "crate::link::skimmed::Skimmed", Streaming::Server),
     ("report", "Report", "Report", "ReportEnd", Streaming::Client),
     ("orders", "Orders", "OrdersRequest", "Order", Streaming::Server),
+    ("slow_backends", "SlowBackends", "SlowBackendsRequest", "SlowBackends", Streaming::Server),
     ("session", "Session", "Frame", "Frame", Streaming::Both),
     ("manifest", "Manifest", "ContentRequest", "ImageManifest", Streaming::Unary),
     ("download", "Download", "ContentRequest", "Chunk", Streaming::Server),

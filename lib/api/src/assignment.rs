@@ -245,6 +245,10 @@ pub struct Node {
     #[prost(uint32, repeated, tag = "181")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ipv6_peers: Vec<u32>,
+    /// Its values of the labels that services prefer, by keys such as `node.labels.zone`.
+    #[prost(btree_map = "string, string", tag = "140")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub zones: std::collections::BTreeMap<String, String>,
 }
 
 /// A container of the environment as others see it.
@@ -305,6 +309,10 @@ pub struct Endpoint {
     #[prost(uint32, tag = "140")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub weight: u32,
+    /// It is a new container during a canary step.
+    #[prost(bool, tag = "142")]
+    #[serde(skip)]
+    pub is_canary: bool,
     /// It is out of service because it failed connections.
     #[prost(bool, tag = "141")]
     #[serde(default, skip_serializing_if = "crate::is_default")]

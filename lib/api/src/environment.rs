@@ -9,6 +9,7 @@ use crate::encryption::Encryption;
 use crate::placement::Placement;
 use crate::policy::{Isolation, PolicyMode, PublishedPolicy};
 use crate::spec::DockerSocket;
+use crate::traffic::Balance;
 use crate::tunnel::native::Routing;
 
 /// The one that every server has.
@@ -75,6 +76,9 @@ pub struct EnvironmentSettings {
     /// The IPv4 ranges, in CIDR notation, whose clients may route to containers and VIPs through any host. Omitted if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routed_clients: Vec<String>,
+    /// If `adaptive`, it applies to the services that set no `balance` and do not ask for `dnsrr`. Omitted if `default`.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub balance: Balance,
 }
 
 impl Default for EnvironmentSettings {
@@ -91,6 +95,7 @@ impl Default for EnvironmentSettings {
             docker_socket: DockerSocket::Engine,
             metadata: false,
             routed_clients: Vec::new(),
+            balance: Balance::Default,
         }
     }
 }
@@ -102,6 +107,9 @@ impl fmt::Display for EnvironmentSettings {
         }
         if self.published_policy != PublishedPolicy::Either {
             write!(f, "published_policy is {}, ", self.published_policy.name())?;
+        }
+        if self.balance != Balance::Default {
+            write!(f, "balance is {}, ", self.balance.name())?;
         }
         if self.metadata {
             f.write_str("metadata is true, ")?;
@@ -152,4 +160,7 @@ pub struct EnvironmentChange {
     /// Replaces the list. Only an administrator key can set one that is not empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routed_clients: Option<Vec<String>>,
+    /// `adaptive` or `default`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub balance: Option<Balance>,
 }

@@ -10,6 +10,7 @@
 //! | `Assign` | server stream [`AssignRequest`] -> [`Update`] | certificate |
 //! | `Report` | client stream [`Report`] -> [`ReportEnd`] | certificate; each report renews the lease |
 //! | `Orders` | server stream [`OrdersRequest`] -> [`Order`] | certificate |
+//! | `SlowBackends` | server stream [`SlowBackendsRequest`] -> [`SlowBackends`] | certificate |
 //! | `Session` | bidirectional [`Frame`] <-> [`Frame`] | certificate; first frame names the order it answers |
 //! | `Leave` | unary [`LeaveRequest`] -> [`LeaveReply`] | certificate, void afterwards |
 //! | `Permit` | unary [`PermitRequest`] -> [`Permits`] | certificate |
@@ -37,6 +38,7 @@ use crate::image::ImageStatus;
 use crate::tunnel::PeerPath;
 
 pub use crate::image::{Chunk, ContentRequest, ImageManifest};
+pub use crate::traffic::{SlowBackends, SlowBackendsRequest};
 pub use data_sources::{DATA_SOURCES_FEATURE, DataSource, WatchedSources};
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
@@ -270,6 +272,9 @@ pub struct Report {
     /// What this host has counted per backend since the last report.
     #[prost(message, repeated, tag = "140")]
     pub backends: Vec<crate::traffic::BackendCounts>,
+    /// The response times of adaptive services' backends since the last report that had any.
+    #[prost(message, repeated, tag = "141")]
+    pub loads: Vec<crate::traffic::LoadReport>,
     /// Set if resource usage was measured since the last report, and in the first report of a connection.
     #[prost(message, optional, tag = "165")]
     pub stats: Option<crate::stats::HostSample>,

@@ -1,12 +1,14 @@
 //! How connections to a service are spread over its containers, how these answer clients outside, and who those may be.
 
 mod backends;
+mod load;
 mod port_handover;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use backends::*;
+pub use load::*;
 pub use port_handover::*;
 
 /// Load balancing options for a service's VIP and published ports.
@@ -36,6 +38,13 @@ pub struct TrafficSpec {
     /// Do not compare the failures of new and old containers during a rolling update.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_rollout_analysis: bool,
+    /// With adaptive balancing, the time in which a new or recovered container reaches its full share. The default is 15000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warmup_ms: Option<u64>,
+    /// A host label such as `node.labels.zone`. Clients prefer containers on hosts with the same value as their own. It
+    /// implies `balance: adaptive`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefer: Option<String>,
 }
 
 /// The algorithm that selects a container for a new connection.
@@ -56,11 +65,18 @@ pub enum Balance {
     Local,
     /// Containers on that host if there are any, and otherwise all containers.
     PreferLocal,
+    /// By response time and open requests, for the service's name, VIP, published ports and routes.
+    Adaptive,
 }
 
 impl Balance {
+    /// All but [`Balance::Adaptive`], because the length is part of a released type. Prefer [`Balance::all`].
     pub const ALL: [Balance; 7] =
         [Self::Default, Self::Maglev, Self::Random, Self::Source, Self::Least, Self::Local, Self::PreferLocal];
+
+    pub fn all() -> impl Iterator<Item = Balance> {
+        Self::ALL.into_iter().chain([Self::Adaptive])
+    }
 
     /// As files and assignments say it.
     pub fn name(self) -> &'static str {
@@ -72,6 +88,7 @@ impl Balance {
             Self::Least => "least",
             Self::Local => "local",
             Self::PreferLocal => "prefer-local",
+            Self::Adaptive => "adaptive",
         }
     }
 }

@@ -135,8 +135,10 @@ rows! { |entry, context, report|
     }
     TRAFFIC in "x-remuda." {
         "balance": traffic.balance =
-            entry.choice(&Balance::ALL.map(|one| (one.name(), one)), report).unwrap_or_default() => Balance::name;
+            entry.choice(&Vec::from_iter(Balance::all().map(|one| (one.name(), one))), report).unwrap_or_default() => Balance::name;
         "affinity_timeout": traffic.affinity_timeout_s = traffic::read_affinity(entry, report) => seconds;
+        "warmup": traffic.warmup_ms = traffic::read_warmup(entry, report) => traffic::print_warmup;
+        "prefer": traffic.prefer = traffic::read_prefer(entry, report);
         "dsr": traffic.dsr = entry.boolean(report);
         "source_ranges": traffic.source_ranges = traffic::read_ranges(entry, report);
         "host_firewall": traffic.host_firewall = entry.boolean(report).unwrap_or(false);

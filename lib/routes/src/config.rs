@@ -102,6 +102,28 @@ pub struct Upstream {
     /// The backends that speak another protocol, because an update has not replaced them yet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_protocols: Vec<(SocketAddr, BackendProtocol)>,
+    /// The backends that belong to adaptive services.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub adaptive: Vec<AdaptiveBackend>,
+}
+
+/// A backend that the proxy chooses by load, among those of the same group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AdaptiveBackend {
+    pub ip: std::net::IpAddr,
+    /// The ID under which the agent reads its samples and sends its weight.
+    pub id: u32,
+    /// Its service ID, and whether it is a canary.
+    pub group: (u32, bool),
+    /// Its weight within the group while the agent sends none.
+    pub resting: u32,
+}
+
+impl AdaptiveBackend {
+    pub fn new(ip: std::net::IpAddr, id: u32, group: (u32, bool), resting: u32) -> AdaptiveBackend {
+        AdaptiveBackend { ip, id, group, resting }
+    }
 }
 
 /// A backend that is known by its DNS name. Each IPv4 address of the name becomes a backend, or else each IPv6 address.

@@ -21,8 +21,8 @@ pub mod traefik;
 
 pub use condition::Request;
 pub use config::{
-    Backend, BackendProtocol, BackendTls, Certificate, Changes, Config, NamedBackend, Settings, Touched, Update,
-    Upstream,
+    AdaptiveBackend, Backend, BackendProtocol, BackendTls, Certificate, Changes, Config, NamedBackend, Settings,
+    Touched, Update, Upstream,
 };
 pub use explain::{Candidate, Explanation};
 pub use matcher::{AmbiguousPath, CompiledRoute, Matcher, host_of};

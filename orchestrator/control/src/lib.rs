@@ -7,6 +7,7 @@ mod controller;
 mod gossip;
 mod identities;
 mod ingress;
+mod load;
 mod memory;
 mod runner;
 mod scaling;
@@ -19,7 +20,7 @@ pub use memory::Memory;
 pub use runner::{Outcome, Runner};
 
 /// These change the desired state. The rules then bring the containers in line, in the same change.
-static BEFORE_RULES: &[&dyn Controller] = &[&scaling::Scaling, &ingress::Proxy, &traffic::Traffic];
+static BEFORE_RULES: &[&dyn Controller] = &[&scaling::Scaling, &ingress::Proxy, &traffic::Traffic, &load::Load];
 static AFTER_RULES: &[&dyn Controller] = &[&ingress::Acme, &identities::Identities, &gossip::GossipKey];
 
 /// Every controller, in the order in which they run.

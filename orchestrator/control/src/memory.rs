@@ -78,6 +78,9 @@ impl Memory {
         if let Some(measured) = &report.open_connections {
             self.scaler().report(node_id, measured, now_ms);
         }
+        if !report.loads.is_empty() {
+            self.traffic().loads.report(&report.loads);
+        }
         let is_prune_due = self.pruned_ms.fetch_max(now_ms, Relaxed) / PRUNE_EVERY_MS < now_ms / PRUNE_EVERY_MS;
         if report.backends.is_empty() && report.awaited_services.is_empty() && !is_prune_due {
             return false;

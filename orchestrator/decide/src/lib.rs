@@ -30,6 +30,7 @@ pub mod resume;
 pub mod rollouts;
 pub mod scaling;
 pub mod stack;
+mod standing;
 pub mod traffic;
 pub mod view;
 pub mod volumes;

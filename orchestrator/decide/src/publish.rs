@@ -20,15 +20,16 @@ use remuda_api::dns::Link;
 use remuda_api::image::{self, Prefetch};
 use remuda_api::resource::HostState;
 use remuda_api::spec::{EndpointMode, NetworkSpec, PortSpec, PublishMode, ServiceSpec};
-use remuda_api::traffic::Balance;
+use remuda_api::traffic::{Adaptive, Balance};
 
 use crate::blobs;
 use crate::health::Checks;
 use crate::hosts::underlay;
 use crate::network::{balancer, port_backends};
 use crate::placement::runtime;
+pub(crate) use crate::standing::{Standing, is_kernel_alive, reachable_services, standing};
 use crate::state::{self, State};
-use crate::traffic::{analysis, canary};
+use crate::traffic::{adaptive, analysis, canary};
 
 pub use crate::state::TUNNEL_PORT;
 pub use container::body;
@@ -153,13 +154,18 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
     let sidekick = |name: &String| Link { name: name.clone(), stack: service.stack.clone(), service: name.clone() };
     let sidekicks = service.spec.sidekicks.iter().map(sidekick);
     let selected = external.selector.iter().flat_map(|selector| balancer::links_of(state, service, selector));
+    let is_adaptive = adaptive::applies(state, &service.stack, &service.spec);
+    let settings =
+        || Adaptive::new(adaptive::warmup_ms(&service.spec), service.spec.traffic.prefer.clone().unwrap_or_default());
+    // A list of addresses has no weights, so the name of a service with weights leads to its VIP.
+    let has_weights = is_adaptive || canary::share_percent(service).is_some();
     Service {
         id: service.id,
         stack: service.stack.clone(),
         name: service.name.clone(),
         vip: service.vip.map(|vip| vip.to_string()).unwrap_or_default(),
-        // A list of addresses has no weights, so during canary steps the name leads to the VIP.
-        endpoint_mode: canary::share_percent(service).map_or(endpoint_mode(&service.spec), |_| "vip").into(),
+        endpoint_mode: if has_weights { "vip" } else { endpoint_mode(&service.spec) }.into(),
+        adaptive: is_adaptive.then(|| Box::new(settings())),
         eject: service.spec.traffic.eject,
         is_watched: service.wakes() || service.spec.traffic.eject || analysis::is_judged(service),
         ports: match &service.spec.balancer {
@@ -172,7 +178,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         kind: kind(&service.spec).into(),
         addresses: external.addresses,
         hostname: external.hostname.unwrap_or_default(),
-        balance: balance(&service.spec).into(),
+        balance: if is_adaptive { Balance::Adaptive.name() } else { balance(&service.spec) }.into(),
         affinity_s: service.spec.traffic.affinity_s(),
         dsr: service.spec.traffic.dsr.unwrap_or(state.fleet.settings.dsr),
         source_ranges: service.spec.traffic.source_ranges.clone(),
@@ -307,12 +313,6 @@ fn full_network(state: &State, stack: &str, name: &str) -> (String, bool) {
     (full_name, is_internal)
 }
 
-/// Services with a member in service on a host that nobody has a reason to avoid.
-pub(crate) fn reachable_services(state: &State, containers: &[&Arc<state::Container>]) -> BTreeSet<u32> {
-    let is_reachable = |c: &state::Container| c.is_serving() && !state.is_avoided(c.node_id);
-    containers.iter().filter(|c| is_reachable(c)).map(|c| c.service_id).collect()
-}
-
 /// As others see it. While its host is suspect it is avoided if its service has members elsewhere, and keeps its flows;
 /// when its host is lost it takes no new flows. While its host is dead and not lost (the brake holds) it is silent. One that is unhealthy, or on its way out, keeps the flows it has.
 fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u32>) -> Option<Endpoint> {
@@ -336,6 +336,7 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         silent: state.host_state(container.node_id) == HostState::Dead,
         replica: container.replica(),
         weight: canary::weight(state, container).unwrap_or(0),
+        is_canary: canary::is_canary(state, container),
         is_ejected: container.is_ejected(),
         hostname: container::host_name(state, container),
         is_running: container.is_wanted() && container.is_running() && !state.is_down(container.node_id),
@@ -343,30 +344,6 @@ fn endpoint(state: &State, container: &state::Container, reachable: &BTreeSet<u3
         ports: port_backends::of_endpoint(state, container),
         ..Endpoint::default()
     })
-}
-
-/// Whether a container takes new flows, or keeps those it has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Standing {
-    pub serving: bool,
-    pub draining: bool,
-}
-
-pub(crate) fn standing(state: &State, container: &state::Container, reachable: &BTreeSet<u32>) -> Standing {
-    let is_lost = state.is_lost(container.node_id);
-    if state.services.get(&container.service_id).is_some_and(|service| service.scaling.sleep.is_some()) {
-        return Standing { serving: false, draining: !is_lost && container.is_alive() };
-    }
-    let is_avoided = state.is_avoided(container.node_id) && reachable.contains(&container.service_id);
-    let serving = container.is_serving() && !is_lost && !is_avoided && !container.is_ejected();
-    // A reset sends clients to another container. Without one, or if this one still answers, it only does harm.
-    let is_gone = is_lost && !is_kernel_alive(state, container.node_id) && reachable.contains(&container.service_id);
-    Standing { serving, draining: !serving && !is_gone && container.is_alive() }
-}
-
-/// Whether the host is lost only because its agent is down.
-fn is_kernel_alive(state: &State, node_id: u32) -> bool {
-    state.is_lost(node_id) && state.host_state(node_id) == HostState::ControlLost
 }
 
 #[cfg(test)]

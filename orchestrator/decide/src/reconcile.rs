@@ -94,7 +94,7 @@ pub static RULES: &[Rule] = &[
     rule("balancers", generations, balancer::announce),
     rule("checkers", workloads, |state, _| health::ask(state)),
     rule("port-backends", containers, |state, _| port_backends::follow(state)),
-    rule("rings", workloads, |state, _| rings::follow(state)),
+    rule("rings", table_weights, |state, _| rings::follow(state)),
     rule("hooks", access, |state, _| state.remove_orphaned_hooks()),
 ];
 
@@ -125,7 +125,14 @@ fn workloads(state: &State, hosts: Version) -> Vec<Version> {
     versions
 }
 
-/// The same, and all else that volume operations depend on.
+/// The same, and the weights of adaptive services.
+fn table_weights(state: &State, hosts: Version) -> Vec<Version> {
+    let mut versions = workloads(state, hosts);
+    versions.push(state.table_weights.version());
+    versions
+}
+
+/// The workloads, and all else that volume operations depend on.
 fn volume_reports(state: &State, hosts: Version) -> Vec<Version> {
     let mut versions = workloads(state, hosts);
     versions.extend([state.volume_reports.version(), state.volume_discards.version(), state.volume_targets.version()]);

@@ -2,7 +2,9 @@
 //!
 //! [`Record`] sums what hosts count per backend. [`ejection`] takes failing backends out of service, [`analysis`] compares
 //! the new containers of a rolling update with the old ones, and [`canary`] paces the update by weight.
+//! [`adaptive`] weights backends by their response times.
 
+pub mod adaptive;
 pub mod analysis;
 pub mod canary;
 pub mod ejection;

@@ -88,7 +88,7 @@ pub use registry::Registry;
 pub use remuda_place::{Claim, HostPort};
 pub use replica_data::{DataLocation, DataUsage, ReplicaData};
 pub use restore::{AwaitCause, Awaited, Inventory, Restore, Revocations, Roster};
-pub use ring::Ring;
+pub use ring::{Ring, TableWeight};
 pub use rollout::{About, Ejection, Phase, Pull, REVISIONS_MAX, Revision, Rollout, TrafficCheck};
 pub use rotation::{Authority, CA_LABEL, GossipRotation};
 pub use scaling::{ActiveRun, CONCURRENT_RUNS_MAX, CronRecord, ScalingRecord, Sleep};
@@ -181,6 +181,8 @@ tables! {
         pub is_stale: bool,
         /// Which hosts check which containers.
         pub checkers: Arc<Checkers>,
+        /// The leader's weights for the containers of adaptive services, by service ID and endpoint ID.
+        pub table_weights: Map<u32, Arc<std::collections::BTreeMap<u32, TableWeight>>>,
         /// Replicas that lost their container in this change.
         pub vacancies: Vec<Vacancy>,
         /// Who requested the edit that is running.

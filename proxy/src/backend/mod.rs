@@ -16,6 +16,7 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -31,6 +32,7 @@ pub(crate) use self::pool::tune;
 pub(crate) use self::tls::{Connector, Trust};
 pub(crate) use self::transport::Transport;
 pub(crate) use self::upload::Upload;
+use crate::meter::Meter;
 use crate::upstream::{Backend, Upstream};
 
 const ATTEMPTS_MAX: u32 = 3;
@@ -86,13 +88,15 @@ pub(crate) fn sweep(active: &HashMap<SocketAddr, usize>) {
 }
 
 /// Connects a TCP stream to one of the backends. `current` looks up the upstream for each attempt.
-pub(crate) async fn connect(current: impl Fn() -> Option<Arc<Upstream>>) -> Result<(Transport, SocketAddr), Failure> {
+pub(crate) async fn connect(
+    current: impl Fn() -> Option<Arc<Upstream>>,
+) -> Result<(Transport, SocketAddr, Option<Arc<Meter>>), Failure> {
     let (mut failure, mut failed) = (Failure::NoBackend, None);
     for _ in 0..ATTEMPTS_MAX {
         let upstream = current().ok_or(Failure::NoBackend)?;
         let backend = upstream.choose(failed).ok_or(Failure::NoBackend)?;
         match pool::connect(backend, None).await {
-            Ok(stream) => return Ok((stream, backend.address)),
+            Ok(stream) => return Ok((stream, backend.address, backend.meter().cloned())),
             Err(error) => (failure, failed) = (Failure::Backend(backend.address, error), Some(backend.address)),
         }
         backend.avoid();
@@ -124,11 +128,18 @@ impl Outgoing<'_> {
             }
             // If one idle connection was dead, the others may be too.
             let may_reuse = attempts == 0;
+            // A session is not balanced, so it would bring its backend another mix of requests.
+            let timer = backend.meter().filter(|_| session.is_none()).map(|meter| meter.begin(self.watch_upload()));
             let result = if self.is_grpc || (backend.protocol == BackendProtocol::H2c && !self.is_upgrade) {
                 Box::pin(self.send_http2(backend, may_reuse)).await
             } else {
                 self.send_http1(backend, may_reuse, is_repeatable).await
             };
+            timer.into_iter().for_each(|timer| match &result {
+                Err(Attempt::Sent(Fault::Client(_))) => timer.cancel(),
+                Err(_) => timer.end(true),
+                Ok(response) => timer.end(response.status().is_server_error()),
+            });
             let (error, attempts_max) = match result {
                 Ok(mut response) => {
                     backend.count_response(response.status().is_server_error());
@@ -159,6 +170,11 @@ impl Outgoing<'_> {
             let same = latest.backends.iter().find(|one| keeps_session && one.address == address && !one.is_avoided());
             backend = same.or_else(|| latest.choose(Some(address))).ok_or(Failure::Backend(address, error))?;
         }
+    }
+
+    /// Where the time of the body's last frame will be.
+    fn watch_upload(&mut self) -> Option<Arc<AtomicU64>> {
+        Some(self.upload.as_mut()?.last_frame_ns.get_or_insert_default().clone())
     }
 
     fn is_login(&self) -> bool {

@@ -3,11 +3,14 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use remuda_sys::clock::boot_ns;
 use tokio::time::{Instant, Sleep};
 
 use super::hold::{Held, too_large};
@@ -31,12 +34,14 @@ pub(crate) struct Upload {
     /// What comes before `body`.
     held: Held,
     is_http2: bool,
+    /// Gets the time of each frame, in nanoseconds since boot, if the response is timed.
+    pub(crate) last_frame_ns: Option<Arc<AtomicU64>>,
 }
 
 impl Upload {
     pub(crate) fn new(body: Incoming, timeout: Option<Duration>, is_http2: bool) -> Upload {
         let (credit, held) = (timeout.unwrap_or_default(), Held::default());
-        Upload { body: Some(body), credit_max: timeout, credit, deadline: None, held, is_http2 }
+        Upload { body: Some(body), credit_max: timeout, credit, deadline: None, held, is_http2, last_frame_ns: None }
     }
 
     /// Reads up to `memory_bytes` now, unless the body is known to be longer. Makes it fail after `max_bytes`, with
@@ -98,6 +103,7 @@ impl Body for Upload {
             return Poll::Ready(Some(Ok(frame)));
         }
         let frame = ready!(self.poll_client(cx)).transpose()?;
+        self.last_frame_ns.iter().for_each(|time_ns| time_ns.store(boot_ns(), Relaxed));
         frame.iter().filter_map(Frame::data_ref).try_for_each(|data| self.held.count(data))?;
         Poll::Ready(frame.map(Ok))
     }

@@ -33,6 +33,7 @@ enum Call<'a> {
     Status,
     Stats,
     TakeResponses,
+    ExchangeLoad(&'a [(u32, u32)]),
     Drain,
 }
 
@@ -71,6 +72,12 @@ impl Client {
         self.call(&Call::TakeResponses).await
     }
 
+    /// Replaces the weights of adaptive backends for some seconds, and returns their samples since the last call. Both
+    /// are by backend ID.
+    pub async fn exchange_load(&mut self, weights: &[(u32, u32)]) -> io::Result<Vec<(u32, [u64; 5])>> {
+        self.call(&Call::ExchangeLoad(weights)).await
+    }
+
     /// From now on, the proxy closes each connection as soon as that loses no request. It still accepts new ones.
     pub async fn drain(&mut self) -> io::Result<()> {
         self.call(&Call::Drain).await
@@ -105,6 +112,7 @@ impl Session {
             Call::Status => Request::Status,
             Call::Stats => Request::Stats,
             Call::TakeResponses => Request::TakeResponses,
+            Call::ExchangeLoad(weights) => Request::ExchangeLoad(weights.to_vec()),
             Call::Drain => Request::Drain,
         };
         write_line(&mut self.stream, serde_json::to_vec(&request)?).await?;

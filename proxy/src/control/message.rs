@@ -19,6 +19,7 @@ pub(super) enum Request {
     Status,
     Stats,
     TakeResponses,
+    ExchangeLoad(Vec<(u32, u32)>),
     Drain,
 }
 

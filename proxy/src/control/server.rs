@@ -96,6 +96,9 @@ impl Controller {
                 }
                 Ok(Request::Stats) => encode(Ok(self.stats())),
                 Ok(Request::TakeResponses) => encode(Ok(self.state.lock().await.builder.take_responses())),
+                Ok(Request::ExchangeLoad(weights)) => {
+                    encode(Ok(self.state.lock().await.builder.meters.exchange(weights)))
+                }
                 // The parser's message can quote the request, which may contain a key.
                 Err(error) => encode::<()>(Err(format!(
                     "version {} cannot read the request at byte {}; restart the proxy to upgrade it",

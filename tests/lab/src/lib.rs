@@ -30,6 +30,7 @@ pub mod offload;
 mod options;
 mod plain;
 pub mod process;
+pub mod queueing;
 mod residue;
 mod servers;
 mod skip;

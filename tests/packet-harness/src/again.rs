@@ -65,6 +65,7 @@ fn unload_sockets(ebpf: &mut Ebpf) {
             Program::CgroupSockAddr(program) => program.unload(),
             Program::CgroupSock(program) => program.unload(),
             Program::SockOps(program) => program.unload(),
+            Program::CgroupSkb(program) => program.unload(),
             Program::BtfTracePoint(program) => program.unload(),
             _ => Ok(()),
         };

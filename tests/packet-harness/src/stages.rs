@@ -20,6 +20,7 @@ pub fn load_programs(ebpf: &mut Ebpf, is_selected: impl Fn(&str, &Program) -> bo
             Program::CgroupSockAddr(program) => program.load(),
             Program::CgroupSock(program) => program.load(),
             Program::SockOps(program) => program.load(),
+            Program::CgroupSkb(program) => program.load(),
             Program::BtfTracePoint(hook) => hook.load(program::TCP_RECEIVE_RESET, &Btf::from_sys_fs()?),
             _ => bail!("the harness cannot load programs of the type of {name}"),
         };

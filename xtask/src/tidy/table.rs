@@ -48,7 +48,7 @@ pub const CRATES: &[Crate] = &[
     },
     Crate { directory: "lib/policy", rule: Rule::Only(&["remuda-api", "ipnetwork"]) },
     Crate { directory: "lib/routes", rule: Rule::Own(&[], &["tokio", "hyper", "nix", "libc", "rand"]) },
-    Crate { directory: "proxy", rule: Rule::Own(&["remuda-routes", "remuda-sys"], &["aya", "tonic"]) },
+    Crate { directory: "proxy", rule: Rule::Own(&["remuda-load", "remuda-routes", "remuda-sys"], &["aya", "tonic"]) },
     Crate { directory: "dns", rule: Rule::Own(&["remuda-api", "remuda-abi"], &["aya", "tonic"]) },
     Crate {
         directory: "agent/model",
@@ -146,7 +146,7 @@ pub const CRATES: &[Crate] = &[
     Crate {
         directory: "orchestrator/decide",
         rule: Rule::Own(
-            &["remuda-api", "remuda-ring", "remuda-place", "remuda-records", "remuda-policy"],
+            &["remuda-api", "remuda-load", "remuda-ring", "remuda-place", "remuda-records", "remuda-policy"],
             &["tokio", "tonic", "aya", "redb", "rand", "nix", "libc"],
         ),
     },
@@ -214,7 +214,7 @@ pub const CRATES: &[Crate] = &[
     Crate {
         directory: "agent/balance",
         rule: Rule::Own(
-            &["remuda-abi", "remuda-api", "remuda-sys", "remuda-agent-model", "remuda-agent-dataplane"],
+            &["remuda-abi", "remuda-api", "remuda-load", "remuda-sys", "remuda-agent-model", "remuda-agent-dataplane"],
             &["tonic", "bollard"],
         ),
     },

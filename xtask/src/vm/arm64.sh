@@ -78,7 +78,7 @@ services:
   web:
     command: [/applets/httpd, -f, -p, "80", -h, /www]
     ports: ["8080:80"]
-    x-remuda: {eject: true}
+    x-remuda: {eject: true, balance: adaptive}
     deploy: {placement: {constraints: ["node.hostname == h2"]}}
   client:
     command: [/applets/sleep, "100000"]

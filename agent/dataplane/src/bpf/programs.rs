@@ -166,7 +166,7 @@ impl Programs {
         self.put_stages(|stage| stage.is_needed(has_v6, has_policy))?;
         self.release_unused_policy()?;
         self.adopt_wireguard()?;
-        self.adopt_handshakes()?;
+        self.adopt_optional_hooks()?;
         self.adopt_native()?;
         self.renew_links()?;
         if !has_log {

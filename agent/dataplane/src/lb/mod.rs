@@ -11,6 +11,7 @@ mod cells;
 pub(crate) mod clients;
 mod held;
 mod keys;
+pub(crate) mod loads;
 pub(crate) mod locals;
 pub(crate) mod nft;
 pub(crate) mod outbound;

@@ -49,6 +49,6 @@ impl OutcomeMaps {
     }
 }
 
-fn first_error(refused: batch::Refused) -> std::io::Result<()> {
+pub(super) fn first_error(refused: batch::Refused) -> std::io::Result<()> {
     refused.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
 }

@@ -130,6 +130,7 @@ fn policy(word: &str) -> Policy {
         "random" => Policy::Random,
         "source" => Policy::Source,
         "least" => Policy::Least,
+        "adaptive" => Policy::Adaptive,
         "local" => Policy::Local,
         "prefer-local" => Policy::PreferLocal,
         _ => Policy::Default,

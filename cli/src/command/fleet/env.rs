@@ -6,6 +6,7 @@ use remuda_api::environment::{Environment, EnvironmentChange, EnvironmentCreate,
 use remuda_api::placement::Placement;
 use remuda_api::policy::{Isolation, PolicyMode, PublishedPolicy};
 use remuda_api::spec::DockerSocket;
+use remuda_api::traffic::Balance;
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
@@ -64,11 +65,14 @@ pub enum Command {
     #[command(after_help = "Examples:
   remuda env set dsr=true        use direct server return, except for services that set dsr: false
   remuda env set dsr=false
+  remuda env set balance=adaptive
   remuda env set placement=binpack
   remuda env set isolation=stack
   remuda env set routed-clients=10.8.0.0/24
 
 Settings:
+  balance=adaptive|default       if adaptive, services that set no `balance` avoid slow containers, and their names
+                                 resolve to their VIPs; services with `endpoint_mode: dnsrr` are left as they are
   dsr=true|false                 direct server return; requirements: docs/guides/ingress/publish-ports.md
   placement=spread|binpack       schedule new containers on the least loaded or the most loaded eligible host;
                                  replicas of one service are spread across hosts in both modes
@@ -157,6 +161,7 @@ fn show(settings: &EnvironmentSettings, format: Format) -> Result<(), Failure> {
         ("routed-clients", if routed_clients.is_empty() { "none".into() } else { routed_clients }),
         ("docker_socket", settings.docker_socket.name().into()),
         ("metadata", settings.metadata.to_string()),
+        ("balance", settings.balance.name().into()),
     ];
     match format {
         Format::Json => out(&json(settings)?),
@@ -181,6 +186,11 @@ fn change(settings: &[String]) -> Result<EnvironmentChange, Failure> {
             Some(("routed-clients" | "routed_clients", value)) => {
                 let ranges = value.split(',').filter(|_| !["", "none"].contains(&value));
                 change.routed_clients.replace(ranges.map(|range| range.trim().to_owned()).collect()).is_some()
+            }
+            Some(("balance", "adaptive")) => change.balance.replace(Balance::Adaptive).is_some(),
+            Some(("balance", "default")) => change.balance.replace(Balance::Default).is_some(),
+            Some(("balance", value)) => {
+                return Err(Failure::usage(format!("balance must be adaptive or default, not `{value}`")));
             }
             Some(("placement", "spread")) => change.placement.replace(Placement::Spread).is_some(),
             Some(("placement", "binpack")) => change.placement.replace(Placement::Binpack).is_some(),

@@ -26,8 +26,9 @@ FLOWS/S counts new connections. PACKETS/S and BYTES/S count traffic towards back
 host that received it, and for a VIP, only if it is translated per packet. Connections that are translated at the
 socket appear only in FLOWS/S. The row without a service shows the host's totals and drops.
 
-A second table lists the containers that are failing, are in a canary step, or whose service has `x-remuda.eject`:
-their connect latency, their failed connections, and since when they fail. It comes from the server, so --local omits it.";
+A second table lists the containers that are failing, are in a canary step, or whose service has `x-remuda.eject` or
+adaptive balancing: their share of the traffic, response time, connect latency and failed connections. `remuda why
+CONTAINER` explains a state such as `slow`. The table comes from the server, so --local omits it.";
 
 /// Between two readings.
 const EVERY: Duration = Duration::from_secs(1);

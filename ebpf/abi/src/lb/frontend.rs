@@ -103,6 +103,8 @@ pub enum Policy {
     Local = 5,
     /// Those first, while there are any.
     PreferLocal = 6,
+    /// TCP sockets choose by weight and open requests ([`crate::load`]). Everything else is as by default.
+    Adaptive = 7,
 }
 impl Policy {
     /// The checked way from the number to the policy.
@@ -115,6 +117,7 @@ impl Policy {
             4 => Policy::Least,
             5 => Policy::Local,
             6 => Policy::PreferLocal,
+            7 => Policy::Adaptive,
             _ => Policy::Default,
         }
     }

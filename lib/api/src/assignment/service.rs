@@ -92,6 +92,10 @@ pub struct Service {
     #[prost(bool, tag = "141")]
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub is_watched: bool,
+    /// Absent unless `balance` is `adaptive`.
+    #[prost(message, optional, boxed, tag = "142")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adaptive: Option<Box<crate::traffic::Adaptive>>,
 
     /// Its records in [`Fleet::cluster_domain`].
     #[prost(message, optional, boxed, tag = "119")]

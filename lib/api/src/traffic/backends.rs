@@ -118,6 +118,9 @@ pub struct BackendTraffic {
     pub reason: Option<String>,
     /// Its share of new connections during a canary step, in percent.
     pub weight_percent: Option<f64>,
+    /// Omitted unless the service is balanced adaptively.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub load: Option<super::BackendLoad>,
 }
 
 /// One step of a canary release.

@@ -220,7 +220,7 @@ tables! {
         now("runtime"), now_in("health_check", Map(&HEALTH_CHECK)), now("drain_timeout_ms"), now("start_on_create"),
         now("retain_ip"), now_in("lb_config", Map(&rancher::LB_CONFIG)), now("external_ips"), now("hostname"),
         now("metadata"), now_in("upgrade_strategy", Map(&rancher::UPGRADE_STRATEGY)),
-        now("balance"), now("affinity_timeout"), now("dsr"), now("source_ranges"), now("weight"),
+        now("balance"), now("warmup"), now("prefer"), now("affinity_timeout"), now("dsr"), now("source_ranges"), now("weight"),
         now_in("dns", Map(&SERVICE_DNS)), now("sidekicks"), now("on_partition"), now_in("policy", Map(&POLICY)),
         now("time_limit"), now("idle"), now_in("autoscale", Map(&AUTOSCALE)), now_in("schedule", Map(&SCHEDULE)),
         now_in("scale_policy", Map(&rancher::SCALE_POLICY)),

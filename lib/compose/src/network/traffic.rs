@@ -3,7 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use remuda_api::spec::ServiceSpec;
-use remuda_api::traffic::{AFFINITY_MAX_S, Balance, CANARY_PAUSE_DEFAULT_MS, CanaryStep, SOURCE_RANGES_MAX};
+use remuda_api::traffic::{
+    AFFINITY_MAX_S, Balance, CANARY_PAUSE_DEFAULT_MS, CanaryStep, SOURCE_RANGES_MAX, WARMUP_MAX_MS,
+};
 use remuda_api::update::DELAY_MAX_MS;
 use serde_json::{Value, json};
 
@@ -15,6 +17,24 @@ use crate::keys;
 /// In seconds, rounded up.
 pub(crate) fn read_affinity(entry: &Field, report: &mut Report) -> Option<u32> {
     quantity::duration_ms(entry, 0..=u64::from(AFFINITY_MAX_S) * 1_000, report)?.div_ceil(1_000).try_into().ok()
+}
+
+pub(crate) fn read_warmup(entry: &Field, report: &mut Report) -> Option<u64> {
+    quantity::duration_ms(entry, 0..=WARMUP_MAX_MS, report)
+}
+
+pub(crate) fn print_warmup(warmup_ms: Option<u64>) -> Option<String> {
+    warmup_ms.map(quantity::duration)
+}
+
+pub(crate) fn read_prefer(entry: &Field, report: &mut Report) -> Option<String> {
+    let expected = "a host label such as `node.labels.zone`";
+    let key = entry.text(expected, report)?;
+    if key.strip_prefix("node.labels.").is_none_or(str::is_empty) {
+        entry.expected(expected, report);
+        return None;
+    }
+    Some(key.to_owned())
 }
 
 pub(crate) fn read_canary(entry: &Field, report: &mut Report) -> Vec<CanaryStep> {

@@ -10,7 +10,7 @@ fn traffic(keys: &str) -> TrafficSpec {
 #[test]
 fn what_a_service_says_of_its_connections_is_read_and_printed_back() {
     assert_eq!(traffic(""), TrafficSpec::default());
-    for balance in Balance::ALL {
+    for balance in Balance::all() {
         assert_eq!(traffic(&format!("balance: {}", balance.name())).balance, balance);
     }
     assert_eq!(traffic("balance: source").affinity_s(), AFFINITY_DEFAULT_S);

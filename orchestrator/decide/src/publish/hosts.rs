@@ -1,6 +1,6 @@
 //! The records of an assignment that describe the fleet and its hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remuda_api::assignment::{Fleet, Node};
 use remuda_api::tunnel::OVERHEAD_BYTES;
@@ -36,6 +36,13 @@ pub(super) fn nodes(state: &State) -> Vec<Node> {
         for (record, node) in nodes.values_mut().zip(state.nodes.values()) {
             record.underlay_ip6.clone_from(&node.facts.underlay_ip6);
             record.ipv6_peers = state.ipv6_peers(node).collect();
+        }
+    }
+    let preferred = state.services.values().filter_map(|service| service.spec.traffic.prefer.as_ref());
+    for key in preferred.collect::<BTreeSet<_>>() {
+        for (record, node) in nodes.values_mut().zip(state.nodes.values()) {
+            let value = key.strip_prefix("node.labels.").and_then(|label| node.labels.get(label));
+            record.zones.extend(value.map(|value| (key.clone(), value.clone())));
         }
     }
     // An address that came along from another host is a block of its own: the longest prefix wins.

@@ -3,8 +3,9 @@
 //! Every host that a client's packet may enter at must lead it to the same backend, so there is one authority. A ring
 //! is stepped once for each change of its members ([`follow`], at the end of every reconciliation) and kept with its
 //! number, digest and slots, so that a server that was restarted goes on from the same ring. Hosts that hold the ring
-//! before take the same step; all others get the slots themselves ([`told`]).
+//! before take the same step, unless a service is adaptive; all others get the slots themselves ([`told`]).
 
+mod load;
 mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,17 +30,18 @@ pub fn follow(state: &mut State) {
     }
     let mut next: BTreeMap<u32, Arc<state::Ring>> = BTreeMap::new();
     for ((shared_id, services), mut own) in ports {
-        let behind = behind(&members, services);
+        let (behind, warming) = (behind(&members, services), load::warming(state, services));
+        let stepped = |id: u32| stepped(state, id, behind.clone(), warming.as_deref());
         if let Some(shared_id) = shared_id {
             let sharing = shared::take_ports(state, shared_id, &mut own);
             if !sharing.is_empty()
-                && let Some(ring) = stepped(state, shared_id, behind.clone())
+                && let Some(ring) = stepped(shared_id)
             {
                 next.extend(shared::copies(state, &ring, &sharing));
                 next.insert(shared_id, ring);
             }
         }
-        next.extend(own.into_iter().filter_map(|id| Some((id, stepped(state, id, behind.clone())?))));
+        next.extend(own.into_iter().filter_map(|id| Some((id, stepped(id)?))));
     }
     if !next.values().map(Arc::as_ptr).eq(state.rings.values().map(Arc::as_ptr)) {
         state.rings = next.into();
@@ -98,6 +100,7 @@ fn members(state: &State, behind: BTreeSet<u32>) -> BTreeMap<u32, Vec<(u32, u32)
         };
         members.entry(container.service_id).or_default().push((container.endpoint_id, weight));
     }
+    members.iter_mut().for_each(|(service_id, members)| load::weigh(state, *service_id, members));
     members
 }
 
@@ -109,15 +112,20 @@ fn behind(members: &BTreeMap<u32, Vec<(u32, u32)>>, services: &[u32]) -> Vec<(u3
     let mut behind: Vec<(u32, u32)> = services.iter().filter_map(|id| members.get(id)).flatten().copied().collect();
     behind.sort_unstable();
     behind.dedup();
-    // Outside canary steps, a ring has the services' own weights.
+    // Without canary steps and load, a ring has the services' own weights.
     if behind.iter().all(|(_, weight)| weight.is_multiple_of(WEIGHT_DEFAULT)) {
         behind.iter_mut().for_each(|(_, weight)| *weight /= WEIGHT_DEFAULT);
     }
     behind
 }
 
-/// The ring of a frontend for these members; None = there are none.
-fn stepped(state: &State, frontend_id: u32, members: Vec<(u32, u32)>) -> Option<Arc<state::Ring>> {
+/// The ring of a frontend for these members; None = there are none. `warming` is from [`load::warming`].
+fn stepped(
+    state: &State,
+    frontend_id: u32,
+    members: Vec<(u32, u32)>,
+    warming: Option<&[u32]>,
+) -> Option<Arc<state::Ring>> {
     let held = state.rings.get(&frontend_id);
     if members.is_empty() {
         return None;
@@ -128,11 +136,18 @@ fn stepped(state: &State, frontend_id: u32, members: Vec<(u32, u32)>) -> Option<
     let before = held.and_then(|held| Some((held, Ring::of_checkpoint(&held.checkpoint)?)));
     let weighted: Vec<Member> = members.iter().map(|(id, weight)| Member { id: *id, weight: *weight }).collect();
     let seed = remuda_ring::seed(state.fleet.hash_seed, frontend_id);
-    let step = remuda_ring::next(seed, before.as_ref().map(|(_, ring)| ring), &weighted);
+    let ring = before.as_ref().map(|(_, ring)| ring);
+    let step = match warming.zip(held) {
+        Some((warming, held)) => {
+            remuda_ring::next_weighted(seed, ring, &weighted, &load::newcomers(held, &members, warming))
+        }
+        None => remuda_ring::next(seed, ring, &weighted),
+    };
     let (number, forgotten) = before.map_or((0, 0), |(held, _)| (held.number, held.forgotten));
     Some(Arc::new(state::Ring {
         number: state.revision,
-        before: number,
+        // Hosts know only the plain step, so they are sent the slots of any other.
+        before: if warming.is_some() { 0 } else { number },
         digest: step.ring.digest(),
         members,
         checkpoint: step.ring.checkpoint().into(),

@@ -3,6 +3,7 @@
 //! Checks see the spec and the state it would join, change nothing, and name the field as a path in the body.
 
 pub mod address;
+mod balance;
 mod blobs;
 mod containerless;
 mod depends;
@@ -112,7 +113,9 @@ pub fn unconfirmed(state: &State, spec: &StackSpec) -> Vec<FieldError> {
 pub fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let powers = powers(state, spec).into_iter().map(|(service, use_)| format!("service {service} {}", use_.words));
     let unused = spec.services.iter().filter_map(|(name, service)| program::unused(state, name, service));
-    powers.chain(unused).chain(crate::encryption::warnings(state, spec)).chain(policy::warnings(state, spec)).collect()
+    let others =
+        [crate::encryption::warnings, policy::warnings, balance::warnings].map(|warnings| warnings(state, spec));
+    powers.chain(unused).chain(others.concat()).collect()
 }
 
 /// Uses of power over hosts that are worth a line, by service.

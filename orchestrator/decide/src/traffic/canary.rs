@@ -80,6 +80,12 @@ pub fn weight(state: &State, container: &Container) -> Option<u32> {
     (serves(container) && same < all).then(|| ((share * all * WEIGHT_DEFAULT / 100 + same / 2) / same).max(1))
 }
 
+/// Whether the container is one of those that get the share of the current canary step.
+pub(crate) fn is_canary(state: &State, container: &Container) -> bool {
+    let service = state.services.get(&container.service_id);
+    service.is_some_and(|service| container.spec_revision == service.spec_revision && share_percent(service).is_some())
+}
+
 /// `pace`, except that new containers are monitored until the last canary step has passed.
 pub fn monitored(service: &Service, rollout: &Rollout, pace: &UpdateSpec, members: &[Member]) -> UpdateSpec {
     let is_in_steps = current(service, rollout).is_some() && members.iter().any(|member| member.is_behind);

@@ -23,6 +23,7 @@ pub struct Record {
     /// By service ID.
     services: BTreeMap<u32, Activity>,
     pub(super) analyses: BTreeMap<u32, Analysis>,
+    pub loads: super::adaptive::Loads,
 }
 
 #[derive(Default)]

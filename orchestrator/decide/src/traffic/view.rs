@@ -18,7 +18,8 @@ pub fn of(state: &State, record: &Record, container: &Container, now_ms: u64) ->
     let recorded = record.backend(container.endpoint_id).filter(|backend| backend.totals.service_id == service.id);
     let ejection = container.ejection.as_ref().filter(|ejection| ejection.is_active);
     let weight = canary::weight(state, container);
-    if recorded.is_none() && ejection.is_none() && weight.is_none() {
+    let load = record.loads.view(state, container);
+    if recorded.is_none() && ejection.is_none() && weight.is_none() && load.is_none() {
         return None;
     }
     let none = Backend::default();
@@ -57,5 +58,6 @@ pub fn of(state: &State, record: &Record, container: &Container, now_ms: u64) ->
         ejected_until: ejection.map(|ejection| rfc3339(ejection.until_ms)),
         reason: ejection.map(|ejection| ejection.reason.clone()),
         weight_percent: weight.map(|weight| f64::from(weight) * 100.0 / f64::from(WEIGHT_DEFAULT) / serving() as f64),
+        load,
     })
 }

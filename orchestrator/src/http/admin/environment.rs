@@ -8,6 +8,7 @@ use remuda_api::environment::{EnvironmentChange, EnvironmentSettings};
 use remuda_api::event::EventKind;
 use remuda_api::policy::{PUBLISHED_IDENTITY_FEATURE, PublishedPolicy};
 use remuda_api::resource::Problem;
+use remuda_api::traffic::{ADAPTIVE_FEATURE, Balance};
 use remuda_decide::network::routed;
 
 use crate::fleet::Fleet;
@@ -56,6 +57,18 @@ pub async fn change(
             let message = format!("the agent on host {host} would not enforce it: upgrade it first");
             return Err(Refusal::invalid_field("published_policy", message));
         }
+        if wish.balance == Some(Balance::Adaptive)
+            && let Some(host) = state.host_without(ADAPTIVE_FEATURE)
+        {
+            let message = format!("the agent on host {host} would not apply it: upgrade it first");
+            return Err(Refusal::invalid_field("balance", message));
+        }
+        if !matches!(wish.balance, None | Some(Balance::Default | Balance::Adaptive)) {
+            return Err(Refusal::invalid_field(
+                "balance",
+                "must be `adaptive` or `default`: set other values per service".into(),
+            ));
+        }
         let routed_clients = match &wish.routed_clients {
             Some(ranges) => {
                 routed::accept(state, ranges).map_err(|message| Refusal::invalid_field("routed_clients", message))?
@@ -68,6 +81,7 @@ pub async fn change(
             routing: wish.routing.unwrap_or(held.routing),
             docker_socket: wish.docker_socket.unwrap_or(held.docker_socket),
             metadata: wish.metadata.unwrap_or(held.metadata),
+            balance: wish.balance.unwrap_or(held.balance),
             dsr: wish.dsr.unwrap_or(held.dsr),
             placement: wish.placement.unwrap_or(held.placement),
             host_access: wish.host_access.unwrap_or(held.host_access),

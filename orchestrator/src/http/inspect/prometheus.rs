@@ -10,6 +10,7 @@ use http::{HeaderMap, StatusCode, Uri, header};
 use remuda_api::link::{FrameKind, OrderKind, SeeOrder};
 use remuda_api::resource::Problem;
 use remuda_api::stats::METRICS_QUESTION;
+use remuda_decide::traffic;
 use remuda_stats::discovery::{self, Role, TargetGroup};
 use remuda_sys::metrics::CONTENT_TYPE;
 
@@ -65,6 +66,9 @@ pub async fn environment(
         let state = fleet.state();
         let services: Vec<_> = state.services.values().map(|one| remuda_decide::view::service(&state, one)).collect();
         let usage = remuda_stats::metrics::encode(&state, &fleet.stats, &services, fleet.now_ms());
+        let list = || traffic::view::list(&state, &fleet.memory.traffic(), None, fleet.now_ms());
+        let backends = if traffic::adaptive::is_needed(&state) { list() } else { Vec::new() };
+        let usage = usage + &remuda_stats::backend_metrics::encode(&backends);
         Ok(page((usage + &crate::status::metrics(&environments, &fleet)).into_bytes()))
     });
     response.await

@@ -21,6 +21,22 @@ pub struct Ring {
     pub forgotten: u64,
 }
 
+/// The weight of an adaptive service's container in Maglev tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableWeight {
+    /// Of `remuda_load::COARSE_FULL`.
+    pub parts: u32,
+    /// It warms up or is a canary, so it may need slots that it has never had.
+    pub is_new: bool,
+}
+
+impl TableWeight {
+    pub fn new(parts: u32, is_new: bool) -> TableWeight {
+        TableWeight { parts, is_new }
+    }
+}
+
 /// Bytes as base64: records are JSON.
 mod text {
     use base64::Engine;

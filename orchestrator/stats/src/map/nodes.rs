@@ -36,10 +36,13 @@ pub(super) fn node(sources: &Sources, traffic: &HashMap<&str, &BackendTraffic>, 
         revision.load.requests_per_second += load.requests_per_second;
         revision.load.bytes_per_second += load.bytes_per_second;
         let host = state.nodes.get(&container.node_id).map(|node| node.name.clone());
-        let replica = MapReplica { name: name.into_owned(), host, revision: number, state: replica_state.into(), load };
+        let balance = backend.and_then(|backend| backend.load.clone());
+        let replica =
+            MapReplica { name: name.into_owned(), host, revision: number, state: replica_state.into(), load, balance };
         replicas.push((container.replica(), replica));
     }
-    replicas.sort_by_key(|(number, replica)| (replica.state == SERVING, *number));
+    let is_normal = |replica: &MapReplica| replica.balance.as_ref().is_none_or(|balance| balance.reason.is_none());
+    replicas.sort_by_key(|(number, replica)| (replica.state == SERVING, is_normal(replica), *number));
     MapNode {
         id: service.path(),
         service: Some((sources.view)(state, service)),

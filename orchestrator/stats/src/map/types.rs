@@ -59,6 +59,9 @@ pub struct MapReplica {
     /// `serving`, `ejected`, `starting`, `draining`, `unhealthy` or `down`.
     pub state: String,
     pub load: MapLoad,
+    /// Omitted unless the service is balanced adaptively.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balance: Option<remuda_api::traffic::BackendLoad>,
 }
 
 /// Counts of connections, as totals or per second.

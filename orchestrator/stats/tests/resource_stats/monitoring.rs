@@ -34,7 +34,8 @@ mod resource_stats {
     #[test]
     fn the_reference_lists_the_metrics_of_an_environment() {
         let page = path("docs/reference/metrics.md");
-        assert_eq!(remuda_sys::metrics::reference::check_page(&page, "environment", &metrics::ALL), Ok(()));
+        let all = [&metrics::ALL, remuda_stats::backend_metrics::ALL].concat();
+        assert_eq!(remuda_sys::metrics::reference::check_page(&page, "environment", &all), Ok(()));
     }
 
     /// Other tests keep the reference equal to what the server and the agent expose.

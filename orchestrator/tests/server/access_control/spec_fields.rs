@@ -79,7 +79,7 @@ const PLAIN: [(&str, &str); 20] = [
     ("ServiceSpec", "stop_signal user working_dir"),
     // `remuda_access::volumes::require_settings` treats them like `exec`.
     ("SnapshotSpec", "after before"),
-    ("TrafficSpec", "source_ranges"),
+    ("TrafficSpec", "prefer source_ranges"),
     ("Ulimit", "name"),
     // `require_settings` treats a drill like `exec` too.
     ("VerifySpec", "command schedule"),

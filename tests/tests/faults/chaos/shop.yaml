@@ -17,6 +17,7 @@ services:
       http: {host: shop.test, port: 80, tls: false}
       health_check: *check
       eject: true
+      balance: adaptive
       canary: [{weight: 30, pause: 3s}]
       autoscale: {min: 3, max: 5, requests: 10, stabilization: 10s}
   api:
@@ -29,6 +30,7 @@ services:
     x-remuda:
       health_check: *check
       eject: true
+      balance: adaptive
       policy: {ingress: [{service: web, ports: [80]}]}
   wiki:
     <<: *app

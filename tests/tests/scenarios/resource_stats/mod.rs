@@ -16,7 +16,7 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(40);
 
 /// The body of a successful GET of the API.
-fn get(fleet: &Fleet, path: &str) -> Result<String> {
+pub fn get(fleet: &Fleet, path: &str) -> Result<String> {
     let state = &fleet.lab.state;
     let key = fs::read_to_string(state.key_file.as_ref().context("no key")?)?;
     let mut curl = Command::new("curl");

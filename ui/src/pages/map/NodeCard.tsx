@@ -12,8 +12,12 @@ function Pips({ replicas, count }: { replicas: MapReplica[]; count: number }) {
   const shown = replicas.slice(0, count > PIPS_MAX ? PIPS_MAX - 2 : PIPS_MAX);
   return (
     <span className="map-pips">
-      {shown.map(({ name, state }) => (
-        <i key={name} className={`${state} tone-${REPLICA_TONES[state]}`} title={`${name}: ${state}`} />
+      {shown.map(({ name, state, balance }) => (
+        <i
+          key={name}
+          className={`${state} tone-${balance?.condition === "slow" ? "warn" : REPLICA_TONES[state]}`}
+          title={`${name}: ${balance?.reason ?? state}`}
+        />
       ))}
       {count > shown.length && `+${count - shown.length}`}
     </span>

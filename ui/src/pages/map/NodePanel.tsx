@@ -18,6 +18,7 @@ import {
   nameOf,
   perSecond,
   REPLICA_TONES,
+  responseTime,
   sharesOf,
 } from "./model";
 import { Figures, Panel } from "./Panel";
@@ -79,16 +80,20 @@ function Replicas({ node }: { node: MapNode }) {
     <section className="map-section" aria-label="Replicas">
       <h3>Replicas</h3>
       <ul>
-        {replicas.map(({ name, host, revision, state, load }) => (
+        {replicas.map(({ name, host, revision, state, load, balance }) => (
           <li key={name}>
             <span className="grow">
               <Link to={containerPage(name)}>{name}</Link>{" "}
               <small>
                 {host}
                 {isRollingOut(node) && ` · rev ${revision}`}
+                {balance?.share_percent != null && ` · ${percent(balance.share_percent)}`}
+                {balance?.response_time_us != null && ` · ${responseTime(balance.response_time_us)}`}
               </small>
+              {balance?.reason && <small className="map-reason">{balance.reason}</small>}
             </span>
             {state !== "serving" && <Badge tone={REPLICA_TONES[state]}>{state}</Badge>}
+            {balance?.reason && <Badge tone="warn">{balance.condition.replace("-", " ")}</Badge>}
             {load.failures_per_second > 0 && <Badge tone="bad">{perSecond(load.failures_per_second)} fail</Badge>}
             <span className="muted">{perSecond(load.connections_per_second)}</span>
           </li>

@@ -164,3 +164,8 @@ export function extendTimelines(timelines: Timelines, map: ServiceMap): Timeline
   }
   return next;
 }
+
+/** Formats microseconds as milliseconds, with a decimal below ten. */
+export function responseTime(microseconds: number): string {
+  return `${(microseconds / 1000).toFixed(microseconds < 10_000 ? 1 : 0)} ms`;
+}

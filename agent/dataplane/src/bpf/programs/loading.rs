@@ -7,7 +7,8 @@ use std::{fs, io};
 
 use aya::maps::{Map, MapData};
 use aya::programs::{
-    BtfTracePoint, CgroupSock, CgroupSockAddr, Program, ProgramError, ProgramInfo, SchedClassifier, SockOps, Xdp,
+    BtfTracePoint, CgroupSkb, CgroupSock, CgroupSockAddr, Program, ProgramError, ProgramInfo, SchedClassifier, SockOps,
+    Xdp,
 };
 use aya::{Btf, Ebpf, EbpfLoader};
 use aya_obj::{Object, ProgramSection};
@@ -156,6 +157,7 @@ pub(super) fn verify(program: &mut Program) -> Result<(), ProgramError> {
         Program::CgroupSockAddr(hook) => hook.load(),
         Program::CgroupSock(hook) => hook.load(),
         Program::SockOps(hook) => hook.load(),
+        Program::CgroupSkb(hook) => hook.load(),
         Program::BtfTracePoint(hook) => hook.load(program::TCP_RECEIVE_RESET, &Btf::from_sys_fs()?),
         _ => Err(ProgramError::UnexpectedProgramType),
     }
@@ -174,6 +176,9 @@ fn open_pinned(name: &str, section: ProgramSection, path: &Path) -> Result<Progr
             CgroupSockAddr::from_pin(path, attach_type).map(Program::CgroupSockAddr)
         }
         ProgramSection::CgroupSock { attach_type } => CgroupSock::from_pin(path, attach_type).map(Program::CgroupSock),
+        ProgramSection::CgroupSkb { attach_type: Some(attach_type) } => {
+            CgroupSkb::from_pin(path, attach_type).map(Program::CgroupSkb)
+        }
         ProgramSection::SockOps => SockOps::from_pin(path).map(Program::SockOps),
         ProgramSection::BtfTracePoint => BtfTracePoint::from_pin(path).map(Program::BtfTracePoint),
         _ => Err(ProgramError::UnexpectedProgramType),

@@ -10,6 +10,7 @@ use super::super::resets;
 use super::Programs;
 use crate::bpf;
 use crate::error::{Attempt, KernelError};
+use crate::host::cgroup;
 
 impl Programs {
     /// Attaches the socket hooks, nine of them to the root of cgroup v2: they ask for the namespace themselves.
@@ -38,19 +39,27 @@ impl Programs {
         }
     }
 
-    /// Loads the handshake program if an earlier agent attached it, so that its link can be renewed.
-    pub(super) fn adopt_handshakes(&mut self) -> Result<(), KernelError> {
-        let name = program::SOCK_HANDSHAKE;
-        if self.pins.link(name).exists() { self.load_program(name) } else { Ok(()) }
+    /// Loads the optional hooks that an earlier agent attached, so that their links can be renewed.
+    pub(super) fn adopt_optional_hooks(&mut self) -> Result<(), KernelError> {
+        for name in program::RESPONSES.into_iter().chain([program::SOCK_HANDSHAKE]) {
+            if self.pins.link(name).exists() {
+                self.load_program(name)?;
+            }
+        }
+        Ok(())
     }
 
-    pub(crate) fn attach_handshakes(&mut self, cgroup_root: &Path) -> Result<(), KernelError> {
-        self.load_program(program::SOCK_HANDSHAKE)?;
-        self.attach_socket(program::SOCK_HANDSHAKE, cgroup_root)
-    }
-
-    pub(crate) fn detach_handshakes(&mut self) -> Result<(), KernelError> {
-        self.pinned.remove(&self.pins.link(program::SOCK_HANDSHAKE))
+    /// Attaches or detaches hooks that only some services need.
+    pub(crate) fn switch_hooks(&mut self, names: &[&str], is_on: bool) -> Result<(), KernelError> {
+        for name in names {
+            if is_on {
+                self.load_program(name)?;
+                self.attach_socket(name, cgroup::v2_root()?)?;
+            } else {
+                self.pinned.remove(&self.pins.link(name))?;
+            }
+        }
+        Ok(())
     }
 
     fn attach_socket(&mut self, name: &str, cgroup_root: &Path) -> Result<(), KernelError> {
@@ -78,6 +87,7 @@ impl Programs {
 
 /// The hook's number in `enum bpf_attach_type`.
 fn attach_type(name: &str) -> io::Result<u32> {
+    let [accept, ingress, egress] = program::RESPONSES;
     Ok(match name {
         "connect4" => BPF_CGROUP_INET4_CONNECT,
         "connect6" => BPF_CGROUP_INET6_CONNECT,
@@ -89,6 +99,9 @@ fn attach_type(name: &str) -> io::Result<u32> {
         "getpeername6" => BPF_CGROUP_INET6_GETPEERNAME,
         program::SOCK_RELEASE => BPF_CGROUP_INET_SOCK_RELEASE,
         program::SOCK_HANDSHAKE => BPF_CGROUP_SOCK_OPS,
+        _ if name == accept => BPF_CGROUP_SOCK_OPS,
+        _ if name == ingress => BPF_CGROUP_INET_INGRESS,
+        _ if name == egress => BPF_CGROUP_INET_EGRESS,
         _ => return Err(io::Error::other("it is not a socket hook")),
     } as u32)
 }

@@ -34,7 +34,7 @@ fn what_a_service_asks_for_reaches_its_frontends_and_what_is_about_outside_only_
 
 #[test]
 fn every_word_for_a_policy_is_known_and_one_of_a_newer_server_is_the_default() {
-    for balance in remuda_api::traffic::Balance::ALL {
+    for balance in remuda_api::traffic::Balance::all() {
         let desired = ok(&asking(|service| service.balance = balance.name().into()));
         let name = format!("{:?}", settings(&desired, VIP).policy);
         assert_eq!(name, format!("{balance:?}"));

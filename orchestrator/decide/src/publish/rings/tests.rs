@@ -116,7 +116,7 @@ fn a_service_of_three_times_the_weight_gets_three_times_the_slots_behind_a_balan
     state.edit_container(&key(&state, 12), |container| container.service_id = 8);
     let members = behind(&members(&state, [SERVICE, 8].into()), &[SERVICE, 8]);
     assert_eq!(members, [(11, 1), (12, 3)]);
-    let step = stepped(&state, FRONTEND, members).expect("a ring");
+    let step = stepped(&state, FRONTEND, members, None).expect("a ring");
     let ring = Ring::of_checkpoint(&step.checkpoint).expect("a checkpoint");
     let owned = |id| ring.slots().iter().filter(|slot| slot.owner == id).count();
     assert!(owned(12).abs_diff(3 * owned(11)) <= 4, "{} and {}", owned(11), owned(12));

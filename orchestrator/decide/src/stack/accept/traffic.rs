@@ -29,6 +29,7 @@ pub(super) fn check(service: &ServiceSpec, at: &At, faults: &mut Faults) {
         }
     }
     ranges(&traffic.source_ranges, at, faults);
+    super::balance::check(service, at, faults);
     let has_backends = service.has_containers() && !service.job && service.network_mode == NetworkMode::Managed;
     for (field, is_set) in [("traffic.eject", traffic.eject), ("traffic.canary", !traffic.canary.is_empty())] {
         if is_set && !has_backends && service.external.is_none() {

@@ -67,13 +67,14 @@ impl Audit {
 
 fn versions(state: &State) -> Vec<Version> {
     let tables = state.tables().into_iter().map(|table| table.version());
-    tables.chain([state.live.version(), Version::of(&state.checkers)]).collect()
+    tables.chain([state.live.version(), state.table_weights.version(), Version::of(&state.checkers)]).collect()
 }
 
 fn difference(before: &State, after: &State) -> Option<String> {
     match persist::writes(before, after).expect("JSON").pop() {
         Some(persist::Write::Put(key, _) | persist::Write::Delete(key)) => Some(key),
         None if before.live != after.live => Some("the hosts' live state".into()),
+        None if before.table_weights != after.table_weights => Some("the weights of Maglev tables".into()),
         None => (before.checkers != after.checkers).then(|| "the checkers".into()),
     }
 }

@@ -13,7 +13,7 @@ use remuda_api::spec::{
     NetworkMode, NetworkSpec, PortSpec, ProxyRule, ProxySpec, PublishMode, RestartPolicy, RuntimeKind, ServiceMode,
     ServiceSpec, StackSpec, VolumeSpec,
 };
-use remuda_api::traffic::CanaryStep;
+use remuda_api::traffic::{Balance, CanaryStep};
 use remuda_api::update::{UpdateOrder, UpgradeStrategy};
 
 use super::focus::Focus;
@@ -49,6 +49,9 @@ pub fn extend(file: &mut StackSpec, focus: Focus, random: &mut Random) {
         for _ in 0..if focus.has_options { 3 } else { 0 } {
             container_option(&mut spec, random);
             stack_option(file, (name, &mut spec), random);
+        }
+        if spec.traffic.eject && spec.network_mode == NetworkMode::Managed && spec.endpoint_mode != EndpointMode::List {
+            spec.traffic.balance = Balance::Adaptive;
         }
         file.services.insert(name.clone(), spec);
     }
