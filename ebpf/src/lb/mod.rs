@@ -218,12 +218,14 @@ pub(crate) fn dialled<W: Width, H: Hook, T: TablesOf<W>>(
         return vip(t, vni, W::inside(host, flow.ip.dst_be)?, flow.dst_port_be(), flow.ip.proto);
     }
     // Only the host's own stack may use the relay address: it also leads to ports that are bound to loopback.
-    let is_relayed = W::ETHER_TYPE == ETH_IPV4 && W::fold(flow.ip.dst_be) == RELAY_IP_BE && is_from_host;
+    let is_relayed =
+        W::last_word(flow.ip.dst_be) == RELAY_IP_BE && is_from_host && W::inside(host, flow.ip.dst_be).is_some();
     let frontend = dialled_at::<W, T>(t, vni, flow, dst, is_relayed || is_host_address(dst))?;
     let is_served = if is_relayed {
         // The port's number may have passed to a service at another address since the socket was connected.
         let ip_be = p.relayed_ip_be();
-        ip_be == 0 || guard::answers_at::<V4>(&frontend, ip_be)
+        // In IPv6 only such sockets use the address, and no nftables rule keeps forwarded packets from it.
+        if ip_be == 0 { W::ETHER_TYPE == ETH_IPV4 } else { guard::answers_at::<V4>(&frontend, ip_be) }
     } else {
         is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be)
     };

@@ -106,7 +106,7 @@ pub(super) fn judge<W: Width, T: TablesOf<W> + PolicyFlows<W>>(
     if client.endpoint_id != 0
         && t.has_vip_flows(client.endpoint_id)
         && let Some(shown) = Addresses::<W>::vip_flow(t, &reply_key(host, c))
-        && (W::ETHER_TYPE == ETH_IPV4 && W::fold(shown.ip_be) == RELAY_IP_BE
+        && (W::last_word(shown.ip_be) == RELAY_IP_BE
             || lb::is_host_address(Addresses::<W>::route(t, host.vni, shown.ip_be)))
     {
         // Rules name the host by its own address, so the gateway must not evade an exception for that.

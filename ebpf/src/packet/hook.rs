@@ -142,6 +142,7 @@ pub trait Hook: Bytes {
         false
     }
     /// The address that the sending UDP socket has dialled, if it was connected to the relay address instead; otherwise 0.
+    /// An IPv6 address is returned as its ID.
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn relayed_ip_be(&self) -> u32 {
         0

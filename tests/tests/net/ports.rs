@@ -5,11 +5,14 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStrea
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use remuda_agent::action::{Action, Backend, FrontendKey, FrontendSettings, HOST_PORT_ID, HostConfig};
+use remuda_abi::addr::RELAY_OCTETS;
+use remuda_agent::action::{
+    Action, Backend, FrontendKey, FrontendSettings, HOST_PORT_ID, HostConfig, frontend_address, in_prefix,
+};
 use remuda_lab::netns;
 use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
 
-use crate::pair::{Pair, VIP, address, backend_id, frontend, underlay, underlay6};
+use crate::pair::{PREFIX6, Pair, VIP, address, backend_id, frontend, underlay, underlay6};
 
 const TARGET: u16 = 80;
 const LIMIT: Duration = Duration::from_secs(60);
@@ -87,6 +90,103 @@ fn connected_udp_sockets_follow_when_their_backend_is_replaced() -> Result<()> {
     pair.apply(1, &[vip(2)?, tcp, udp, Action::RemoveBackend { id: backend_id(2, 1) }, gone])?;
     for socket in &sockets {
         assert_eq!(server_of(socket)?, "h2c2");
+    }
+    Ok(())
+}
+
+fn mirror6(pair: &Pair, host: u8, n: u8) -> Result<Mirror> {
+    Mirror::start(&pair.container(host, n), &format!("h{host}c{n}"), (Ipv6Addr::UNSPECIFIED, TARGET).into())
+}
+
+#[test]
+fn the_hosts_udp_sockets_follow_the_backends_of_a_published_port_over_ipv6() -> Result<()> {
+    let pair = Pair::with_ipv6(133)?;
+    pair.up()?;
+    let _mirrors = [mirror6(&pair, 2, 1)?, mirror6(&pair, 1, 1)?];
+    publish(&pair, 8080, &FrontendSettings::default())?;
+    let set = |backends: &[u32]| {
+        frontend(FrontendKey::Published { protocol: 17, port: 8080 }, 17 << 16 | 8080, TARGET, backends)
+    };
+    let (own, other) = (underlay6(1).to_string(), underlay6(2).to_string());
+    let ways = [("::", "::1"), ("::", &own), (&own, &own), ("::", &other)];
+    let open = || ways.map(|(from, to)| (connect_from(&pair.host(1), from, (to, 8080)).unwrap(), from, to));
+    let early = open();
+    for (socket, from, to) in &early {
+        assert_eq!(server_of(socket).with_context(|| format!("{from} to {to}"))?, "h2c1");
+    }
+
+    let gone = Action::BreakFlows { peers: vec![SocketAddrV4::new(address(2, 1), 0)] };
+    pair.apply(1, &[set(&[]), Action::RemoveBackend { id: backend_id(2, 1) }, gone])?;
+    let late = open();
+    for (socket, from, to) in early.iter().chain(&late) {
+        let error = server_of(socket).unwrap_err().downcast::<std::io::Error>()?;
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "{from} to {to}");
+    }
+
+    pair.apply(1, &[set(&[backend_id(1, 1)])])?;
+    for (socket, from, to) in early.iter().chain(&late) {
+        let dialled = SocketAddr::new(to.parse()?, 8080);
+        assert_eq!(server_of(socket).with_context(|| format!("{from} to {to}"))?, "h1c1");
+        socket.send_to(&[0; 2000], dialled)?;
+        assert_eq!((socket.recv_from(&mut [0])?.1, socket.peer_addr()?), (dialled, dialled), "from {from}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_ipv6_relay_address_leads_only_to_the_port_that_a_socket_has_dialled() -> Result<()> {
+    let pair = Pair::with_ipv6(134)?;
+    pair.up()?;
+    let _mirrors = [mirror6(&pair, 2, 1)?, mirror6(&pair, 2, 2)?];
+    let (host, dedicated) = (pair.host(1), underlay6(50));
+    let key = FrontendKey::External { ip: frontend_address(dedicated.into()), protocol: 17, port: 8080 };
+    let config = HostConfig { published: vec![(6, 8080), (17, 8080)], dedicated6: vec![dedicated], ..pair.config(1) };
+    let [_, shared] = published(8080, 1, &FrontendSettings::default());
+    pair.apply(1, &[Action::SetHost(config), shared, frontend(key, 71, TARGET, &[backend_id(2, 2)])])?;
+    assert_eq!(server_of(&connect_from(&host, "::", ("::1", 8080))?)?, "h2c1");
+    assert_eq!(server_of(&connect_from(&host, "::", (&dedicated.to_string(), 8080))?)?, "h2c2");
+
+    let relay = in_prefix(PREFIX6, RELAY_OCTETS.into()).to_string();
+    for namespace in [host, pair.container(1, 1)] {
+        let socket = connect_from(&namespace, "::", (&relay, 8080))?;
+        socket.set_read_timeout(Some(Duration::from_millis(500)))?;
+        ensure!(server_of(&socket).is_err(), "{namespace} reaches the port by naming the relay address");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_hosts_udp_sockets_reach_the_replacement_of_a_backend_in_its_own_network() -> Result<()> {
+    let pair = Pair::new(135)?;
+    pair.up()?;
+    let (host, at) = (pair.host(1), SocketAddrV4::new(underlay(1), 9000));
+    let settings = FrontendSettings { is_off_overlay: true, ..FrontendSettings::default() };
+    let set = |backends: &[u32]| {
+        let mut action = frontend(FrontendKey::Published { protocol: 17, port: 8080 }, 70, at.port(), backends);
+        if let Action::PutFrontend(frontend) = &mut action {
+            frontend.settings = settings.clone();
+        }
+        action
+    };
+    let start = |id, name| {
+        let backend = Backend { id, endpoint_id: id, ip: underlay(1), host_network: true, ..pair.backend(1, 1) };
+        pair.apply(1, &[Action::PutBackend(backend), set(&[id])])?;
+        Mirror::start(&host, name, at.into())
+    };
+    pair.apply(1, &[Action::SetHost(HostConfig { published: vec![(17, 8080)], ..pair.config(1) })])?;
+    let old = start(300, "old ")?;
+    let sockets = [connect(&host, ("127.0.0.1", 8080))?, connect(&host, ("192.0.2.1", at.port()))?];
+    for socket in &sockets {
+        assert_eq!(server_of(socket)?, "old ");
+    }
+    drop(old);
+    pair.apply(1, &[set(&[]), Action::RemoveBackend { id: 300 }, Action::BreakFlows { peers: vec![at] }])?;
+    for socket in &sockets {
+        assert_eq!(server_of(socket).unwrap_err().downcast::<std::io::Error>()?.kind(), ErrorKind::ConnectionRefused);
+    }
+    let _new = start(301, "new ")?;
+    for socket in &sockets {
+        assert_eq!(server_of(socket)?, "new ");
     }
     Ok(())
 }

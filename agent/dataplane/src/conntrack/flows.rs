@@ -12,7 +12,7 @@ use remuda_abi::flow::{Conntrack, FlowKey, KEY_REPLY, Original, VipFlow};
 use remuda_abi::host::Host;
 use remuda_abi::plain::Plain;
 
-use crate::bpf::entries::{be, gone};
+use crate::bpf::entries::{be, gone, ip_of};
 use crate::bpf::maps::{Maps, Raw};
 use crate::error::{Attempt, KernelError};
 use crate::netlink::namespace::{inside, netns_cookie};
@@ -40,7 +40,7 @@ impl Breaker {
 
     /// TCP connections to `gone` (port 0: to any of that address), and to what stands for them in IPv6, are reset and connected
     /// UDP sockets destroyed, in the caller's and every local endpoint's namespace; what the programs remember of flows to them is
-    /// forgotten.
+    /// forgotten. UDP sockets that are connected to this host itself stay.
     pub fn break_flows(self, gone: &[SocketAddrV4]) -> Result<(), KernelError> {
         let (host, what) = (self.host, || format!("reset connections to {gone:?}"));
         let gone4: Vec<_> = gone.iter().map(|peer| (be(*peer.ip()), peer.port().to_be())).collect();
@@ -51,11 +51,13 @@ impl Breaker {
         forget_flows(self.v6, &gone6).attempt(what)?;
         let v6 = gone6.iter().map(|(ip, port)| SocketAddr::new(ip.octets().into(), *port));
         let peers: Vec<SocketAddr> = gone.iter().copied().map(SocketAddr::from).chain(v6).collect();
-        let mut broken = destroy_sockets_to(&peers).attempt(what)?;
+        let own = ip_of(host.node_underlay_ip_be).into();
+        let mut broken = destroy_sockets_to(&peers, own).attempt(what)?;
         for (endpoint, Namespace { cookie, path }) in self.namespaces {
             let peers = peers.clone();
             // Elsewhere or gone: its sockets went with it.
-            match inside(&path, move || if netns_cookie()? == cookie { destroy_sockets_to(&peers) } else { Ok(0) }) {
+            match inside(&path, move || if netns_cookie()? == cookie { destroy_sockets_to(&peers, own) } else { Ok(0) })
+            {
                 Ok(count) => broken += count,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => tracing::warn!(%endpoint, %error, "cannot list the connections of this endpoint"),
