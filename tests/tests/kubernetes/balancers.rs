@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::kubernetes::Cluster;
+use remuda_lab::queueing::{self, Replica, Traffic};
 use remuda_lab::{built, netns, wait_for};
 
 use crate::site::{SETTLE_LIMIT, ask, eventually, on_remuda, on_three_nodes, outcome, pod_ip};
@@ -128,6 +129,31 @@ pub fn ejection(cluster: &Cluster) -> Result<()> {
     cluster.kubectl("-n shop annotate service half remuda.io/eject=true")?;
     expect("b")?;
     cluster.submit("delete", &manifest)
+}
+
+/// Of two endpoints, one takes 200 ms to respond.
+pub fn adaptive(cluster: &Cluster) -> Result<()> {
+    let manifest =
+        manifest(cluster, "uneven", "clusterIP: 10.96.1.33", &[("a", queueing::PORT), ("b", queueing::PORT)])?;
+    let start = |(index, place)| Replica::start(&pod_namespace(cluster, place)?, index, &serde_json::Value::Null);
+    let replicas = [(0, "n1/a"), (1, "n2/b")].map(start).into_iter().collect::<Result<Vec<_>>>()?;
+    replicas[1].slow_down(10);
+    cluster.submit("apply", &manifest)?;
+    cluster.kubectl("-n shop annotate service uneven remuda.io/balance=adaptive")?;
+    let traffic = Traffic::to(&pod_namespace(cluster, "n1/client")?, "10.96.1.33:80".parse()?, 20.0);
+    eventually("the slow endpoint is avoided", &|| {
+        let answers = traffic.next(40);
+        ensure!(answers.share(0) >= 0.9, "the fast endpoint answered {:.2}", answers.share(0));
+        Ok(())
+    })?;
+    cluster.submit("delete", &manifest)
+}
+
+/// The path of a pod's network namespace.
+fn pod_namespace(cluster: &Cluster, place: &str) -> Result<String> {
+    let inode = cluster.shell(place, "stat -L -c %i /proc/self/ns/net")?.trim().parse().ok();
+    let mut paths = remuda_lab::process::all().into_iter().map(|pid| format!("/proc/{pid}/ns/net"));
+    paths.find(|path| netns::inode(path.as_ref()) == inode).with_context(|| format!("no process runs in {place}"))
 }
 
 fn namespace(cluster: &Cluster, place: &str) -> Result<String> {

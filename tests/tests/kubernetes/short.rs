@@ -19,6 +19,7 @@ fn the_chart_gives_a_cluster_its_network_services_and_names() {
             &sidecar::annotation,
             &paths::direct_server_return,
             &balancers::ejection,
+            &balancers::adaptive,
             &balancers::addresses,
             &names::records,
             &names::search_list,

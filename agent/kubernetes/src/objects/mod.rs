@@ -218,6 +218,10 @@ struct Annotations {
     dsr: Option<Box<str>>,
     #[serde(rename = "remuda.io/eject")]
     eject: Option<Box<str>>,
+    #[serde(rename = "remuda.io/balance")]
+    balance: Option<Box<str>>,
+    #[serde(rename = "remuda.io/warmup")]
+    warmup: Option<Box<str>>,
     #[serde(rename = "service.beta.kubernetes.io/load-balancer-source-ranges")]
     source_ranges: String,
     #[serde(rename = "kubernetes.io/ingress-bandwidth")]

@@ -37,6 +37,9 @@ pub(crate) struct Service {
     pub(crate) dsr: Option<Result<bool, ParseBoolError>>,
     /// The same for ejection.
     pub(crate) eject: Option<Result<bool, ParseBoolError>>,
+    /// The annotations for adaptive balancing, as they are written.
+    pub(crate) balance: Option<Box<str>>,
+    pub(crate) warmup: Option<Box<str>>,
 }
 
 /// What the allocation of a load balancer address depends on.
@@ -151,6 +154,8 @@ pub(super) fn parse(json: &str) -> serde_json::Result<Object> {
         table_slots: metadata.annotations.table_slots,
         dsr: metadata.annotations.dsr.map(|text| text.parse()),
         eject: metadata.annotations.eject.map(|text| text.parse()),
+        balance: metadata.annotations.balance,
+        warmup: metadata.annotations.warmup,
     };
     Ok(Object { key, body: Body::Service(Box::new(service)) })
 }

@@ -2,6 +2,7 @@
 
 #[path = "."]
 mod kubernetes_source {
+    mod adaptive;
     mod balancers;
     mod changes;
     mod client;

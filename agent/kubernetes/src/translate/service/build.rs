@@ -84,12 +84,19 @@ impl<'a> Builder<'a, '_> {
             has_health_check.then_some(HealthCheck { port: service.health_check_port, local_endpoints: local.len() });
         checks::settings(service, &slices, self.at, &mut self.built.findings);
         let eject = checks::ejects(service, cluster_ip, &self.built.endpoints, self.at, &mut self.built.findings);
+        let adaptive = checks::adaptive(service, cluster_ip, self.at, &mut self.built.findings).map(Box::new);
+        let balance = match () {
+            () if service.affinity_s != 0 => "source",
+            () if adaptive.is_some() => "adaptive",
+            () => "",
+        };
         let (namespace, name) = split(self.key);
         let common = assignment::Service {
             stack: namespace.into(),
             name: name.into(),
             kind: "balancer".into(),
-            balance: if service.affinity_s == 0 { String::new() } else { "source".into() },
+            balance: balance.into(),
+            adaptive,
             affinity_s: service.affinity_s.min(AFFINITY_MAX_S),
             ..Default::default()
         };

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use remuda_api::assignment::Endpoint;
+use remuda_api::traffic::{Adaptive, WARMUP_DEFAULT_MS, WARMUP_MAX_MS};
 
 use super::backends::{Backend, address};
 use crate::objects::{Protocol, Service, Slice};
@@ -57,8 +58,7 @@ pub(super) fn ejects(
     if service.eject != Some(Ok(true)) {
         return false;
     }
-    let is_possible = cluster_ip.is_some_and(|ip| !at.topology.is_in_further_range(ip))
-        && service.ports.iter().any(|port| port.protocol == Protocol::Tcp);
+    let is_possible = has_hooked_tcp(service, cluster_ip, at);
     if !is_possible {
         let message = "remuda.io/eject is ignored: it needs a TCP port and a cluster IP in the first service CIDR";
         findings.push((Reason::UnsupportedSetting, message.into()));
@@ -66,6 +66,42 @@ pub(super) fn ejects(
         findings.push((Reason::UnsupportedBackend, "remuda.io/eject does not apply to host-network endpoints".into()));
     }
     is_possible
+}
+
+/// The settings of adaptive balancing, which only the socket hooks apply.
+pub(super) fn adaptive(
+    service: &Service,
+    cluster_ip: Option<Ipv4Addr>,
+    at: Context,
+    findings: &mut Findings,
+) -> Option<Adaptive> {
+    let mut ignore = |name: &str, why: &str| {
+        findings.push((Reason::UnsupportedSetting, format!("remuda.io/{name} is ignored: {why}")))
+    };
+    match service.balance.as_deref() {
+        None if service.warmup.is_some() => ignore("warmup", "it needs remuda.io/balance: adaptive"),
+        None => {}
+        Some("adaptive") if service.affinity_s != 0 => ignore("balance", "the Service has session affinity"),
+        Some("adaptive") if !has_hooked_tcp(service, cluster_ip, at) => {
+            ignore("balance", "it needs a TCP port and a cluster IP in the first service CIDR");
+        }
+        Some("adaptive") => {
+            let parse = |text| u64::try_from(humantime::parse_duration(text).ok()?.as_millis()).ok();
+            let warmup_ms =
+                service.warmup.as_deref().map_or(Some(WARMUP_DEFAULT_MS), parse).filter(|ms| *ms <= WARMUP_MAX_MS);
+            if warmup_ms.is_none() {
+                ignore("warmup", "it must be a duration such as 30s, of one hour at most");
+            }
+            return Some(Adaptive::new(warmup_ms.unwrap_or(WARMUP_DEFAULT_MS), String::new()));
+        }
+        Some(_) => ignore("balance", "it must be adaptive"),
+    }
+    None
+}
+
+fn has_hooked_tcp(service: &Service, cluster_ip: Option<Ipv4Addr>, at: Context) -> bool {
+    cluster_ip.is_some_and(|ip| !at.topology.is_in_further_range(ip))
+        && service.ports.iter().any(|port| port.protocol == Protocol::Tcp)
 }
 
 pub(super) fn ipv6_endpoints(slices: &[&Slice], at: Context, findings: &mut Findings) {
