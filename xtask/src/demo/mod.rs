@@ -3,6 +3,7 @@
 mod death;
 mod fleet;
 mod report;
+mod slow_replica;
 mod steps;
 
 use crate::lab::{NAME, how_to_play};
@@ -14,7 +15,7 @@ use remuda_lab::{Lab, Options, residue};
 use std::time::Instant;
 
 /// Three hosts form a fleet, a Compose stack spreads over them, names resolve, a VIP balances,
-/// a published port answers on every host with the client's own address, a host dies and nobody notices.
+/// a published port answers on every host with the client's own address, a slow replica is avoided, a host dies and nobody notices.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  cargo xtask demo          leaves the lab running and says how to play with it\n  cargo xtask demo --once   cleans up"

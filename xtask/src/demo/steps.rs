@@ -1,7 +1,7 @@
 //! What the demo shows, in order; each step checks what it says and returns it in words.
 
-use super::death;
 use super::fleet::{Fleet, counts, rate};
+use super::{death, slow_replica};
 use crate::cargo;
 use anyhow::{Context, Result, bail, ensure};
 use remuda_lab::wait_for;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 type Step = fn(&Fleet) -> Result<String>;
 
-pub const ALL: [(&str, Step); 10] = [
+pub const ALL: [(&str, Step); 11] = [
     ("stack up", stack_up),
     ("VIP", vip_balances),
     ("names", names_are_shuffled),
@@ -17,6 +17,7 @@ pub const ALL: [(&str, Step); 10] = [
     ("published UDP", udp_everywhere),
     ("page", page_from_outside),
     ("host processes", host_reaches_all),
+    ("slow replica", slow_replica::is_avoided),
     ("a host dies", death::host_dies),
     ("it comes back", death::host_returns),
     ("maintenance", death::host_drained),
