@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: measures Remuda and its alternatives in the same run.
 
+mod balance;
 mod conn;
 mod connect;
 mod cpu;
@@ -36,7 +37,7 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 21] = [
+const ALL: [(&str, Bench); 22] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
     ("encryption", overlay::encryption::run),
@@ -46,6 +47,7 @@ const ALL: [(&str, Bench); 21] = [
     ("vip", vip::run),
     ("conn", conn::run),
     ("published", conn::published::run),
+    ("balance", balance::run),
     ("http", http::run),
     ("dns", dns::run),
     ("freshness", freshness::run),
@@ -68,7 +70,7 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, encryption, policy, requests, egress, vip, conn, published, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
+    /// Benchmarks to run: lb, overlay, encryption, policy, requests, egress, vip, conn, published, balance, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
     names: Vec<String>,
     /// Use the existing binaries of this profile. The dev profile is enough for benchmarks that measure only the kernel
     /// programs, with an external load generator: lb, overlay, requests and published

@@ -257,7 +257,7 @@ fn bench_packages() -> Vec<Package> {
         Package::new("wireguard-go", "wireguard-go", "bench encryption"),
         Package::new("wireguard-tools", "wg", "bench encryption: configuring the peer"),
         Package::new("nginx-light", "nginx", "bench http: the backend and a peer"),
-        Package::new("haproxy", "haproxy", "bench http: a peer"),
+        Package::new("haproxy", "haproxy", "bench http and balance: a peer"),
         Package::new("wrk", "wrk", "bench http: the load generator"),
         Package::new("nghttp2-client", "h2load", "bench http: the load generator for HTTP/2"),
         Package::new("redis-server", "redis-server", "bench overlay: a workload"),
