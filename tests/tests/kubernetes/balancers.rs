@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::kubernetes::Cluster;
-use remuda_lab::queueing::{self, Replica, Traffic};
+use remuda_lab::queueing::{self, Replica};
 use remuda_lab::{built, netns, wait_for};
 
 use crate::site::{SETTLE_LIMIT, ask, eventually, on_remuda, on_three_nodes, outcome, pod_ip};
@@ -140,10 +140,11 @@ pub fn adaptive(cluster: &Cluster) -> Result<()> {
     replicas[1].slow_down(10);
     cluster.submit("apply", &manifest)?;
     cluster.kubectl("-n shop annotate service uneven remuda.io/balance=adaptive")?;
-    let traffic = Traffic::to(&pod_namespace(cluster, "n1/client")?, "10.96.1.33:80".parse()?, 20.0);
+    // The socket hooks apply only to processes in the node's cgroup, so the client cannot be a thread of the test.
+    let requests = "seq 40 | xargs -P 2 -I{} curl -s -m 5 --noproxy '*' http://10.96.1.33/100";
     eventually("the slow endpoint is avoided", &|| {
-        let answers = traffic.next(40);
-        ensure!(answers.share(0) >= 0.9, "the fast endpoint answered {:.2}", answers.share(0));
+        let fast = cluster.shell("n1/client", requests)?.matches("000").count();
+        ensure!(fast >= 38, "the fast endpoint answered {fast} of 40");
         Ok(())
     })?;
     cluster.submit("delete", &manifest)

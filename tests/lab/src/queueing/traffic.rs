@@ -90,13 +90,6 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// From one namespace to one address.
-    pub fn to(namespace: &str, address: SocketAddr, per_second: f64) -> Traffic {
-        let source =
-            Source { namespace: namespace.into(), target: Target::Address(address), host: address.to_string() };
-        Traffic::start(vec![source], per_second, Mix::Equal)
-    }
-
     /// Equal arguments give equal arrival times and costs.
     pub(super) fn start(sources: Vec<Source>, per_second: f64, mix: Mix) -> Traffic {
         let (answers, is_over) = (Arc::<Mutex<Vec<Answer>>>::default(), Arc::<AtomicBool>::default());
