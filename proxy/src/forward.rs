@@ -6,8 +6,9 @@ use http::request::Parts;
 use http::{Response, StatusCode, Version};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use remuda_routes::NOOP_UPSTREAM;
 
-use crate::backend::{Failure, Outgoing, Payload, Transport, Upload};
+use crate::backend::{Failure, Outgoing, Payload, Transport, Upload, plain};
 use crate::exchange::{Origin, Routed};
 use crate::headers;
 use crate::middleware::Permit;
@@ -22,7 +23,7 @@ pub(crate) async fn forward(
     upload: Option<Box<Upload>>,
 ) -> Response<Payload> {
     let Routed { upstream, hop, .. } = routed;
-    let (Some(route), Some(upstream)) = (&record.route, upstream) else { return failed(record, Failure::NoBackend) };
+    let (Some(route), Some(upstream)) = (&record.route, upstream) else { return without_upstream(record) };
     let upgrade = hop.upgrade.as_ref().filter(|_| upload.is_none());
     let upgrade = upgrade.and_then(|protocols| Some((protocols, request.extensions.remove::<OnUpgrade>()?)));
     let upgrade = upgrade.map(|(protocols, upgraded)| {
@@ -65,6 +66,11 @@ pub(crate) async fn forward(
         tokio::spawn(tunnel(upgraded, *backend, std::mem::take(&mut record.permits)));
     }
     response
+}
+
+fn without_upstream(record: &mut Record) -> Response<Payload> {
+    let is_noop = record.route.as_ref().is_some_and(|route| route.upstream.as_deref() == Some(NOOP_UPSTREAM));
+    if is_noop { plain(StatusCode::IM_A_TEAPOT) } else { failed(record, Failure::NoBackend) }
 }
 
 /// Logs the failure, and returns the response for it.

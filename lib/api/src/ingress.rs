@@ -43,6 +43,9 @@ pub struct IngressSettings {
     /// Serve Traefik routers without `entrypoints` over HTTPS, and redirect their HTTP requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default_tls: bool,
+    /// Also read the Traefik labels of services without `traefik.enable`, like Traefik's `exposedByDefault`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exposed_by_default: bool,
     /// Traefik middlewares that run first on every HTTP and HTTPS route.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub default_middlewares: Vec<String>,
@@ -124,6 +127,7 @@ impl Default for IngressSettings {
             entry_points: BTreeMap::new(),
             entry_point_options: BTreeMap::new(),
             default_tls: false,
+            exposed_by_default: false,
             default_middlewares: Vec::new(),
             definitions: BTreeMap::new(),
             skip_backend_verification: false,

@@ -30,7 +30,7 @@ pub use middleware::{
     Buffering, Cors, ErrorPages, ForwardAuth, Headers, IpStrategy, Middleware, PasswordScheme, Source, StatusRange,
     User,
 };
-pub use route::{Cookie, EntryPoint, Protocol, Route, SameSite};
+pub use route::{Cookie, EntryPoint, NOOP_UPSTREAM, Protocol, Route, SameSite};
 pub use rule::{Claim, Rule};
 use stored::is_default;
 

@@ -9,6 +9,9 @@ use crate::{CompiledRoute, Middleware, Rule, is_default};
 /// Limits the work per request and the size of a stored route.
 const MIDDLEWARES_MAX: usize = 32;
 
+/// The [`Route::upstream`] of a route that only runs its middlewares. As in Traefik, a request that passes them gets 418.
+pub const NOOP_UPSTREAM: &str = "noop@internal";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     /// Unique within a proxy. It appears in logs and metrics.

@@ -125,7 +125,8 @@ impl Compiler {
         let (mut stale, mut topics) = (Vec::new(), HashSet::new());
         for (id, old) in index::follow(&mut self.services, &state.services, have_same_routes) {
             let new = state.services.get(&id);
-            let [was, is] = [old.as_ref(), new].map(|service| service.map_or_else(Vec::new, |s| traefik::defined(s)));
+            let defined = |service: &Arc<Service>| traefik::defined(service, &state.ingress.settings);
+            let [was, is] = [old.as_ref(), new].map(|service| service.map_or_else(Vec::new, defined));
             self.definers.remove(&was, id);
             self.definers.insert(&is, id);
             topics.extend(was.into_iter().chain(is).chain([Topic::AllServices.key()]));

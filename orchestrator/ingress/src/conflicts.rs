@@ -59,7 +59,7 @@ fn can_merge(first: &Entry, second: &Entry) -> bool {
     let router = |entry: &Entry| entry.route.name.split_once('@').map(|(_, router)| router.to_owned());
     let (a, b) = (&first.route, &second.route);
     (&first.stack, first.source, &first.standing) == (&second.stack, second.source, &Standing::Active)
-        && second.standing == Standing::Active
+        && (&second.standing, second.is_noop) == (&Standing::Active, first.is_noop)
         && (&a.rule, &a.entry_points, &a.middlewares) == (&b.rule, &b.entry_points, &b.middlewares)
         && (&a.sticky, a.rewrite_host, first.targets.protocol) == (&b.sticky, b.rewrite_host, second.targets.protocol)
         && (&first.helpers, &first.ordering, &first.targets.tls)

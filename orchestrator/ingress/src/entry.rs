@@ -7,7 +7,7 @@ use remuda_api::ingress::IngressSettings;
 pub(crate) use remuda_decide::network::targets::known_ports;
 use remuda_decide::state::Service;
 use remuda_routes::part::{Target, Targets};
-use remuda_routes::{EntryPoint, Middleware, Protocol, Route, Rule};
+use remuda_routes::{EntryPoint, Middleware, NOOP_UPSTREAM, Protocol, Route, Rule};
 
 use crate::ordering::Ordering;
 
@@ -44,6 +44,8 @@ pub struct Entry {
     pub(crate) is_confined_stream: bool,
     /// Apart from the default middlewares, it has only a redirect to HTTPS.
     pub(crate) only_redirects: bool,
+    /// It is active, and has no backends by design.
+    pub(crate) is_noop: bool,
     /// The name of the route before it was split by entry point.
     pub(crate) declared_name: String,
     /// It is a Traefik router that uses an option that release 0.1.0 rejected.
@@ -112,6 +114,7 @@ impl Entry {
             is_plain_by_default: false,
             is_confined_stream: false,
             only_redirects: false,
+            is_noop: false,
         }
     }
 
@@ -125,7 +128,7 @@ impl Entry {
 
     pub(crate) fn disable(&mut self, error: String) {
         self.standing = Standing::Disabled(error);
-        (self.targets, self.helpers) = (Targets::default(), Vec::new());
+        (self.targets, self.helpers, self.is_noop) = (Targets::default(), Vec::new(), false);
         (self.route.middlewares, self.route.sticky) = (Vec::new(), None);
         if self.route.validate().is_err() {
             self.route.entry_points.clear();
@@ -167,8 +170,12 @@ impl Entry {
 
     /// The route and its upstreams, as a proxy receives them.
     pub(crate) fn delivered(&self) -> (Route, Vec<(String, Targets)>) {
-        let (mut route, mut upstreams) =
-            (self.route.clone(), vec![(self.route.upstream.clone(), self.targets.clone())]);
+        let (mut route, mut upstreams) = (self.route.clone(), Vec::new());
+        if self.is_noop {
+            route.upstream = NOOP_UPSTREAM.into();
+        } else {
+            upstreams.push((route.upstream.clone(), self.targets.clone()));
+        }
         for middleware in &mut route.middlewares {
             let targets = self.helper(middleware).cloned().unwrap_or_default();
             let upstream = match middleware {

@@ -106,6 +106,7 @@ pub(crate) fn redirects(settings: &IngressSettings, owner: &Service) -> Vec<Entr
         entry.route.entry_points.push(EntryPoint { port: port.number, protocol: Protocol::Http });
         let compiled = redirect(settings, wanted).map(|middleware| entry.route.middlewares.push(middleware));
         entry.record_redirect();
+        entry.is_noop = true;
         Some(entry.checked(compiled))
     };
     settings.entry_point_options.iter().filter_map(route).collect()

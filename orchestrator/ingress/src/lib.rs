@@ -16,6 +16,7 @@ pub mod consent;
 pub mod delivery;
 mod entry;
 mod entry_points;
+pub mod exposure;
 mod foreign_names;
 pub mod import;
 mod index;

@@ -18,7 +18,7 @@ use remuda_decide::state::{Node, Service, State};
 use remuda_decide::{accept, declare, revisions};
 
 use crate::table::Table;
-use crate::{acme, consent, entry, outdated};
+use crate::{acme, consent, entry, exposure, outdated};
 
 /// Changing this variable replaces the proxies, which is how they follow an upgrade of the agents.
 pub(crate) const VERSION_VARIABLE: &str = "REMUDA_AGENT_VERSION";
@@ -215,6 +215,7 @@ fn check(state: &State, settings: &IngressSettings) -> Vec<FieldError> {
     if crate::settings::for_proxy(settings) != crate::settings::for_proxy(&state.ingress.settings) {
         add("host_labels", ignoring_hosts(state, settings));
     }
+    add("exposed_by_default", exposure::error(state, settings));
     add("acme", settings.acme.as_ref().and_then(|acme| acme::check(acme).err()));
     add("host_labels", outdated_hosts(state, settings));
     let selects_none = !settings.host_labels.is_empty() && hosts(state, settings).next().is_none();

@@ -72,6 +72,11 @@ fn follow(view: &View, entry: &Entry, request: &Explanation, steps: &mut Vec<Str
         steps.push("the authentication server has no healthy container, so the response is 500".into());
         return false;
     }
+    let may_redirect = |middleware: &Middleware| matches!(middleware, Middleware::RedirectRegex { .. });
+    if entry.is_noop && !entry.route.middlewares.iter().any(may_redirect) {
+        steps.push("its service is noop@internal, so the response is 418".into());
+        return false;
+    }
     let route = view.route(entry);
     for target in route.targets.iter().filter(|target| !target.backends.is_empty()) {
         steps.push(format!("forwards to {} port {}: {}", target.service, target.port, target.backends.join(", ")));

@@ -17,7 +17,7 @@ mod service;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use remuda_api::ingress::STACK;
+use remuda_api::ingress::{IngressSettings, STACK};
 use remuda_decide::state::Service;
 use remuda_routes::Rule;
 
@@ -48,12 +48,12 @@ pub(crate) fn check_definitions(definitions: &BTreeMap<String, String>) -> Resul
 }
 
 /// The names that a service defines, for its own stack and for all, and those under which a URL finds it.
-pub(crate) fn defined(service: &Service) -> Vec<Key> {
+pub(crate) fn defined(service: &Service, settings: &IngressSettings) -> Vec<Key> {
     if service.removing {
         return Vec::new();
     }
     let mut keys: Vec<Key> = address::names(service).map(|name| Topic::Address(&name).key()).collect();
-    let Some(labels) = Labels::of(&service.spec) else { return keys };
+    let Some(labels) = Labels::of(&service.spec, settings) else { return keys };
     for kind in [Kind::Service, Kind::Middleware, Kind::TcpService, Kind::TcpMiddleware] {
         for (name, _) in labels.all(kind) {
             keys.extend([Some(service.stack.as_str()), None].map(|stack| Topic::Definition(kind, stack, name).key()));
@@ -129,6 +129,6 @@ fn routers<'a>(lookup: &mut Lookup<'_, 'a>, labels: &Labels<'a>, entries: &mut V
     }
     let has_middlewares = labels.all(Kind::Middleware).chain(labels.all(Kind::TcpMiddleware)).next().is_some();
     if entries.len() == count && !has_middlewares && owner.id != SETTINGS_ID {
-        lookup.warn("it has `traefik.enable=true` but no router: add a label `traefik.http.routers.NAME.rule`");
+        lookup.warn("it has Traefik labels but no router: add a label `traefik.http.routers.NAME.rule`");
     }
 }

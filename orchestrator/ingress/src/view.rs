@@ -92,13 +92,13 @@ impl<'a> View<'a> {
 
     pub fn route(&self, entry: &Entry) -> RouteStatus {
         let (targets, error) = (self.targets(&entry.targets), self.error(entry));
-        // Only a route that redirects can be declared without a target.
+        // Apart from `noop@internal`, only a route that redirects can be declared without a target.
         let only_redirects = targets.is_empty() && !entry.route.middlewares.is_empty();
         let state = match error {
             Some(_) => "disabled",
             None if !self.is_running => "inactive",
             None if self.lacks_auth_server(entry) => "no-backends",
-            None if only_redirects || self.can_answer(&entry.targets) => "active",
+            None if entry.is_noop || only_redirects || self.can_answer(&entry.targets) => "active",
             None => "no-backends",
         };
         RouteStatus {

@@ -20,7 +20,7 @@ use remuda_ingress::acme::{credentials, imported, lego};
 use remuda_ingress::certificates::{self, CERTIFICATES_MAX, SELF_SIGNED};
 use remuda_ingress::service::{self, Context};
 use remuda_ingress::view::View;
-use remuda_ingress::{admit, consent, import, renewal, server_names};
+use remuda_ingress::{admit, consent, exposure, import, renewal, server_names};
 
 use crate::fleet::Fleet;
 use crate::http::request::auth::Caller;
@@ -77,10 +77,11 @@ pub async fn enable(
         let context = Context { api_address: &owner.address, now_ms };
         consent::activate(state, &request.activate, now_ms).map_err(|why| Refusal::invalid_field("activate", why))?;
         Arc::make_mut(&mut state.ingress).decrypt_definitions(&owner.vault);
+        let exposed = exposure::warning(state, &request.settings);
         let table = service::enable(state, request.settings, context).map_err(Refusal::invalid)?;
         let mut status = View::new(state, &table, &owner.vault, now_ms).status();
         Arc::make_mut(&mut state.ingress).encrypt_definitions(&owner.vault);
-        status.warnings.extend(pruned.into_iter().flatten());
+        status.warnings.extend(pruned.into_iter().flatten().chain(exposed));
         Ok::<_, Refusal>(status)
     };
     if is_dry_run {

@@ -98,13 +98,25 @@ fn convert(
     let authorities = options.list("serversTransport.rootCAs");
     used_resolvers.extend(definitions::convert(installation, dynamic, &authorities, settings, notes));
     resolvers::convert(installation, options, &used_resolvers, settings, notes)?;
+    settings.exposed_by_default = providers(options, notes)?;
+    Ok(())
+}
+
+/// Takes the options of the Docker and Swarm providers. Returns whether services without `traefik.enable` are exposed.
+///
+/// The ingress has one such setting and no constraints, so it exposes them only if Traefik exposed all of them.
+fn providers(options: &mut Tree, notes: &mut Vec<String>) -> Result<bool, String> {
+    let (mut exposing, mut is_restricted) = (Vec::new(), false);
     for provider in ["providers.docker", "providers.swarm"] {
-        let is_named = options.take(provider).is_some();
-        let mut own = options.section(provider);
-        if (is_named || !own.is_empty()) && own.flag("exposedByDefault")? != Some(false) {
-            notes.push(format!("{provider}.exposedByDefault: only services with `traefik.enable=true` are routed"));
+        let (switch, mut own) = (options.flag(provider)?, options.section(provider));
+        if switch.unwrap_or(!own.is_empty()) {
+            match own.flag("exposedByDefault")? {
+                Some(false) => is_restricted = true,
+                Some(true) | None => exposing.push(provider),
+            }
         }
-        if own.discard("constraints") {
+        if own.take("constraints").is_some() {
+            is_restricted = true;
             notes.push(format!("{provider}.constraints: all services with `traefik.enable=true` become public"));
         }
         if own.discard("defaultRule") {
@@ -115,5 +127,11 @@ fn convert(
         }
         options.restore(provider, own);
     }
-    Ok(())
+    notes.extend(exposing.iter().filter(|_| is_restricted).map(|provider| {
+        format!(
+            "{provider}.exposedByDefault: it applied only to some services; give those `traefik.enable=true`, or pass \
+             --exposed-by-default for all"
+        )
+    }));
+    Ok(!exposing.is_empty() && !is_restricted)
 }

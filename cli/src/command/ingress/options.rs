@@ -22,6 +22,9 @@ pub struct TraefikArgs {
     /// Serve routers without `entrypoints` over HTTPS, and redirect their HTTP requests
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     default_tls: Option<bool>,
+    /// Also serve the routers of services without `traefik.enable`
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    exposed_by_default: Option<bool>,
     /// Map a Traefik entry point to `http`, `https`, a port, `https:PORT` or `off`; can be repeated
     #[arg(long, value_name = "NAME=KIND", value_parser = pair)]
     entry_point: Vec<(String, String)>,
@@ -88,6 +91,7 @@ impl TraefikArgs {
     /// Applies all options except `--from-traefik`.
     pub fn apply(&self, settings: &mut IngressSettings) {
         settings.default_tls = self.default_tls.unwrap_or(settings.default_tls);
+        settings.exposed_by_default = self.exposed_by_default.unwrap_or(settings.exposed_by_default);
         settings.require_resolver = self.require_resolver.unwrap_or(settings.require_resolver);
         settings.skip_backend_verification = !self.verify_backends.unwrap_or(!settings.skip_backend_verification);
         settings.entry_points.extend(self.entry_point.iter().cloned());

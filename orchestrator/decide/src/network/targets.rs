@@ -8,7 +8,7 @@ use remuda_api::assignment::TargetPort;
 use remuda_api::spec::{PortSpec, ServiceSpec};
 
 use self::routes::Route;
-pub use self::routes::{default_route_port, known_ports};
+pub use self::routes::{default_route_port, enables_traefik, known_ports};
 use crate::state::Service;
 
 /// What decides the target ports of one revision.

@@ -4,9 +4,14 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+use remuda_api::ingress::IngressSettings;
 use remuda_api::spec::ServiceSpec;
+use remuda_decide::network::targets::enables_traefik;
 
 use crate::index::Kind;
+
+/// The name under which the rules of Traefik v1 are reported.
+const V1_ROUTE: &str = "frontend";
 
 #[derive(Debug, Default)]
 pub(super) struct Labels<'a> {
@@ -22,9 +27,9 @@ pub(super) struct Labels<'a> {
 pub(super) struct Options<'a>(BTreeMap<String, &'a str>);
 
 impl<'a> Labels<'a> {
-    /// None unless the service has `traefik.enable=true`. Service labels override container labels.
-    pub fn of(spec: &'a ServiceSpec) -> Option<Labels<'a>> {
-        if boolean(switch(spec)?) != Some(true) {
+    /// None if the ingress does not read them. Service labels override container labels.
+    pub fn of(spec: &'a ServiceSpec, settings: &IngressSettings) -> Option<Labels<'a>> {
+        if !enables_traefik(spec, settings.exposed_by_default) {
             return None;
         }
         let mut labels = Labels::default();
@@ -33,6 +38,10 @@ impl<'a> Labels<'a> {
             if key.is_some_and(|key| !labels.insert(key, value, false)) {
                 labels.malformed = Some(label);
             }
+        }
+        // Many files have the labels of both generations, and each Traefik reads only its own.
+        if !labels.objects.is_empty() {
+            labels.unsupported.remove(V1_ROUTE);
         }
         Some(labels)
     }
@@ -75,7 +84,7 @@ impl<'a> Labels<'a> {
                 return true;
             }
             ["frontend", "rule"] | [_, "frontend", "rule"] => {
-                self.unsupported.insert("frontend", "the labels of Traefik v1 are not supported: use `x-remuda.http`");
+                self.unsupported.insert(V1_ROUTE, "the labels of Traefik v1 are not supported: use `x-remuda.http`");
                 return true;
             }
             _ => return true,
@@ -88,12 +97,9 @@ impl<'a> Labels<'a> {
 
 /// The value of `traefik.enable`, if it is not a boolean.
 pub(crate) fn invalid_switch(spec: &ServiceSpec) -> Option<&str> {
-    switch(spec).filter(|text| boolean(text).is_none())
-}
-
-fn switch(spec: &ServiceSpec) -> Option<&str> {
     let mut all = spec.labels.iter().chain(&spec.service_labels);
-    all.rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable")).map(|(_, value)| value.as_str())
+    let (_, value) = all.rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable"))?;
+    boolean(value).is_none().then_some(value.as_str())
 }
 
 /// Go's `strconv.ParseBool`, which Traefik uses.

@@ -97,7 +97,8 @@ impl<'a> Definitions<'a> {
         if service.id == SETTINGS_ID {
             return Some(self.file().clone());
         }
-        self.labels.borrow_mut().entry(service.id).or_insert_with(|| Labels::of(&service.spec).map(Rc::new)).clone()
+        let parse = || Labels::of(&service.spec, &self.state.ingress.settings).map(Rc::new);
+        self.labels.borrow_mut().entry(service.id).or_insert_with(parse).clone()
     }
 
     fn file(&self) -> &Rc<Labels<'a>> {

@@ -1,7 +1,7 @@
 //! Compiles one HTTP or TCP router.
 
 use remuda_routes::traefik::{self, Syntax};
-use remuda_routes::{EntryPoint, Middleware, Protocol};
+use remuda_routes::{EntryPoint, NOOP_UPSTREAM, Protocol};
 
 use super::labels::{Labels, Options};
 use super::lookup::{Found, Lookup, Rights, Scope, without_provider};
@@ -173,12 +173,12 @@ impl<'a> Router<'_, '_, 'a> {
 
     fn targets(&mut self, reference: Option<&str>) -> Result<(), String> {
         let kind = if self.is_tcp { Kind::TcpService } else { Kind::Service };
-        let redirects =
-            |m: &Middleware| matches!(m, Middleware::RedirectScheme { .. } | Middleware::RedirectRegex { .. });
-        let mut own_middlewares = self.entry.route.middlewares.iter().skip(usize::from(self.entry.requires_tls));
         let own: Vec<&str> = self.labels.all(kind).map(|(name, _)| name).collect();
         let name = match (reference, own.as_slice()) {
-            (Some("noop@internal"), _) if own_middlewares.any(redirects) => return Ok(()),
+            (Some(NOOP_UPSTREAM), _) if !self.is_tcp => {
+                self.entry.is_noop = true;
+                return Ok(());
+            }
             (Some(name), _) if name.ends_with("@internal") => {
                 return Err(format!("{name:?} is a part of Traefik itself, which the built-in ingress replaces"));
             }

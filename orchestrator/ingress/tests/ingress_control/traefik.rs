@@ -1,9 +1,10 @@
 //! Traefik labels.
 
 use remuda_api::ingress::IngressSettings;
+use remuda_ingress::{exposure, service};
 use remuda_routes::{BackendProtocol, Middleware};
 
-use super::support::{Fleet, USER, stack};
+use super::support::{CONTEXT, Fleet, USER, stack};
 
 /// The usual pair of routers: one redirects with a middleware from another stack, and one has TLS and a password.
 fn dashboard() -> String {
@@ -50,6 +51,71 @@ fn only_enabled_services_are_routed() {
     fleet.deploy("a", &dashboard().replace("traefik.enable=true", "traefik.enable=false")).unwrap();
     fleet.deploy("b", &dashboard().replace("traefik.enable=true", "team=web")).unwrap();
     assert_eq!(fleet.routes(), []);
+}
+
+fn without_switch(labels: &[&str]) -> String {
+    stack(labels).replace("traefik.enable=true", "team=web")
+}
+
+fn exposing() -> IngressSettings {
+    IngressSettings { exposed_by_default: true, ..IngressSettings::default() }
+}
+
+#[test]
+fn exposing_by_default_serves_and_names_the_services_without_a_switch() {
+    let mut fleet = Fleet::on();
+    fleet.deploy("shared", &without_switch(&["middlewares.zip.compress=true"])).unwrap();
+    fleet.deploy("site", &without_switch(&["routers.r.rule=Host(`a.test`)", "routers.r.middlewares=zip"])).unwrap();
+    fleet.deploy("off", &without_switch(&["routers.r.rule=Host(`b.test`)", "traefik.enable=false"])).unwrap();
+    fleet.deploy("db", &without_switch(&["traefik.docker.network=public"])).unwrap();
+    assert_eq!(fleet.routes(), []);
+    let warning = exposure::warning(&fleet.state, &exposing()).unwrap();
+    assert!(warning.ends_with(": shared/app, site/app"), "{warning}");
+    fleet.enable(exposing());
+    assert_eq!((fleet.routes().len(), exposure::warning(&fleet.state, &exposing())), (1, None));
+    assert_eq!(fleet.route("http://a.test/").middlewares, ["compress"]);
+    assert_eq!(fleet.targets("http://a.test/"), ["site/app:8000"]);
+    fleet.enable(IngressSettings::default());
+    assert_eq!(fleet.routes(), []);
+}
+
+#[test]
+fn labels_that_a_limited_key_deployed_unchecked_are_not_exposed() {
+    let (mut fleet, text) = (Fleet::on(), without_switch(&["routers.r.rule=Host(`a.test`)"]));
+    let confine = |fleet: &mut Fleet| fleet.edit("s", |service| service.confined_to = Some(["s".to_owned()].into()));
+    fleet.deploy("s", &text).unwrap();
+    confine(&mut fleet);
+    let errors = service::enable(&mut fleet.state, exposing(), CONTEXT).unwrap_err();
+    assert!(errors[0].message.contains("a limited key has deployed s/app"), "{errors:?}");
+    assert_eq!(fleet.routes(), []);
+
+    // Admission checks what is deployed while the setting is on.
+    let mut fleet = Fleet::off();
+    fleet.enable(exposing());
+    fleet.deploy("s", &text).unwrap();
+    confine(&mut fleet);
+    fleet.enable(exposing());
+    assert_eq!(fleet.targets("http://a.test/"), ["s/app:8000"]);
+}
+
+#[test]
+fn labels_of_traefik_v1_are_reported_only_without_newer_ones() {
+    let (mut fleet, old) = (Fleet::on(), ["traefik.frontend.rule=Host:a.test", "traefik.port=80"]);
+    let warnings = fleet.deploy("old", &stack(&old)).unwrap();
+    assert!(matches!(&warnings[..], [only] if only.contains("Traefik v1")), "{warnings:?}");
+    let both = stack(&[&old[..], &["routers.r.rule=Host(`a.test`)", "routers.r.entrypoints=web"]].concat());
+    assert_eq!(fleet.deploy("old", &both), Ok(vec![]));
+    assert_eq!((fleet.routes().len(), fleet.targets("http://a.test/")), (1, vec!["old/app:8000".to_owned()]));
+}
+
+#[test]
+fn a_router_of_the_noop_service_orders_its_certificate_and_has_no_backend() {
+    let mut fleet = Fleet::on();
+    let text = stack(&["routers.r.rule=Host(`a.test`)", "routers.r.tls=true", "routers.r.service=noop@internal"]);
+    assert_eq!(fleet.deploy("s", &text), Ok(vec![]));
+    assert_eq!(fleet.table().tls_hosts().collect::<Vec<_>>(), ["a.test"]);
+    let trace = fleet.trace("https://a.test/");
+    assert!(trace.steps.iter().any(|step| step.ends_with("418")) && trace.matches[0].targets.is_empty(), "{trace:?}");
 }
 
 #[test]

@@ -93,6 +93,26 @@ email = 'ops@a.test'
 }
 
 #[test]
+fn services_are_exposed_by_default_only_if_traefik_exposed_all_of_them() {
+    for (providers, is_exposed, is_reported) in [
+        ("{}", false, false),
+        ("{swarm: {}}", true, false),
+        ("{docker: {swarmMode: true}}", true, false),
+        ("{docker: {exposedByDefault: true, constraints: ''}}", true, false),
+        ("{docker: false}", false, false),
+        ("{swarm: {exposedbydefault: false}}", false, false),
+        ("{swarm: {}, docker: {exposedByDefault: false}}", false, true),
+        ("{swarm: {constraints: 'Label(`a`, `b`)'}}", false, true),
+    ] {
+        let earlier = IngressSettings { exposed_by_default: !is_exposed, ..IngressSettings::default() };
+        let text = format!("{YAML}providers: {providers}");
+        let (settings, notes) = import_over(earlier, &[("traefik.yml", &text)], 1, false).unwrap();
+        let found = (settings.exposed_by_default, notes.contains("exposedByDefault"));
+        assert_eq!(found, (is_exposed, is_reported), "{providers}: {notes}");
+    }
+}
+
+#[test]
 fn an_entry_point_that_was_private_stays_closed() {
     let text = "services:
   proxy:

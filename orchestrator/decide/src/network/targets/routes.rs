@@ -19,13 +19,29 @@ pub(super) fn of(spec: &ServiceSpec, image_port: Option<u16>) -> Vec<Route> {
     let all = spec.labels.iter().chain(&spec.service_labels);
     let all = all.map(|(key, value)| (key.to_ascii_lowercase(), value.trim()));
     let labels: BTreeMap<_, _> = all.filter(|(key, _)| key.starts_with("traefik.")).collect();
-    if labels.get("traefik.enable").copied().is_some_and(is_true) {
+    // The containers of a service do not depend on the ingress's settings, which can expose it at any time.
+    if enables_traefik(spec, true) {
         let default_port = known_ports(spec).first().copied().or(image_port);
         for protocol in ["http", "tcp"] {
             routes.extend(Traefik { labels: &labels, protocol, default_port }.routes());
         }
     }
     routes
+}
+
+/// Whether the ingress reads the Traefik labels of a service. Service labels override container labels.
+///
+/// With `is_exposed_by_default`, a service without `traefik.enable` counts if it has labels of Traefik v2 or v3.
+pub fn enables_traefik(spec: &ServiceSpec, is_exposed_by_default: bool) -> bool {
+    let labels = || spec.labels.iter().chain(&spec.service_labels);
+    let is_definition = |key: &String| {
+        let starts_with = |prefix: &&str| key.get(..prefix.len()).is_some_and(|own| own.eq_ignore_ascii_case(prefix));
+        ["traefik.http.", "traefik.tcp.", "traefik.udp."].iter().any(starts_with)
+    };
+    match labels().rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable")) {
+        Some((_, value)) => is_true(value.trim()),
+        None => is_exposed_by_default && labels().any(|(key, _)| is_definition(key)),
+    }
 }
 
 /// The TCP ports that a service lists under `ports` and `expose`, or else the port of its health check. Sorted.

@@ -92,7 +92,7 @@ pub fn of(state: &State, name: &str, service: &ServiceSpec, stack: &StackSpec) -
     of_engine(&service.engine, &mut found);
     for (field, labels) in [("labels", &service.labels), ("service_labels", &service.service_labels)] {
         if state.ingress.is_enabled
-            && enables_traefik(service)
+            && crate::network::targets::enables_traefik(service, state.ingress.settings.exposed_by_default)
             && labels.iter().any(|(key, value)| names_proxy_address(key, value))
         {
             let words = "makes the ingress connect to an IP address, which can be a host's or another stack's";
@@ -100,13 +100,6 @@ pub fn of(state: &State, name: &str, service: &ServiceSpec, stack: &StackSpec) -
         }
     }
     found.list
-}
-
-/// Whether the ingress reads the service's Traefik labels. Service labels override container labels.
-fn enables_traefik(service: &ServiceSpec) -> bool {
-    let mut labels = service.labels.iter().chain(&service.service_labels);
-    let enable = labels.rfind(|(key, _)| key.eq_ignore_ascii_case("traefik.enable"));
-    enable.is_some_and(|(_, value)| matches!(value.trim().to_ascii_lowercase().as_str(), "true" | "t" | "1"))
 }
 
 /// Whether a Traefik label gives a server by its IP address instead of by a name.

@@ -151,7 +151,33 @@ pub fn case(seed: u64, backends: &Backends) -> Case {
     case.services.push(("shared".into(), shared));
     case.services.extend((0..14).map(|index| generator.service(index)));
     case.requests = (0..REQUESTS).map(|_| generator.request()).collect();
+    add_special_routers(&mut case, seed.is_multiple_of(2), &shared_port);
     case
+}
+
+/// Adds services that differ from a plain one in one label, each with a request.
+fn add_special_routers(case: &mut Case, is_exposed_by_default: bool, port: &str) {
+    case.settings.exposed_by_default = is_exposed_by_default;
+    case.flags.extend((!is_exposed_by_default).then(|| "--providers.docker.exposedByDefault=false".to_owned()));
+    for (name, key, value) in [
+        ("unmarked", "enable", None),
+        ("disabled", "enable", Some("false")),
+        ("noop", "http.routers.noop.service", Some("noop@internal")),
+        ("mixed", "frontend.rule", Some("Host:first.test")),
+    ] {
+        let (host, key) = (format!("{name}.test"), format!("traefik.{key}"));
+        let mut all = labels(&[
+            (&format!("http.routers.{name}.rule"), &format!("Host(`{host}`)")),
+            (&format!("http.routers.{name}.entrypoints"), "websecure"),
+            (&format!("http.routers.{name}.tls"), "true"),
+            (&format!("http.services.{name}.loadbalancer.server.port"), port),
+        ]);
+        all.remove(&key);
+        all.extend(value.map(|value| (key, value.to_owned())));
+        case.services.push((name.into(), all));
+        let (target, headers) = ("/".into(), Vec::new());
+        case.requests.push(Request { is_tls: true, method: "GET", host, target, headers, body_bytes: 0 });
+    }
 }
 
 fn statics(random: &mut StdRng) -> Case {

@@ -40,6 +40,5 @@ pub fn unexplained(
     accept(is_auth, "seen-x-forwarded-port: 443", "seen-x-forwarded-port: 80");
     accept(request.method == "HEAD", "status: 307", "status: 302");
     accept(request.method == "HEAD", "status: 308", "status: 301");
-    accept(is_trusted && !request.is_tls && sends("X-Forwarded-Proto"), "status: 418", "status: 503");
     [theirs, ours]
 }

@@ -64,7 +64,7 @@ fn compare(seeds: Range<u64>) {
     println!("{count} requests, with {statuses:?}");
     let shown: Vec<String> = differences.values().map(|all| format!("{} like {}", all.len(), all[0])).collect();
     assert!(shown.is_empty(), "requests differ:\n{}", shown.join("\n\n"));
-    for status in [200, 301, 401, 403, 404] {
+    for status in [200, 301, 401, 403, 404, 418] {
         assert!(statuses.contains(&format!("status: {status}")), "no request got {status}");
     }
 }
