@@ -31,6 +31,8 @@ struct Converter {
     has_tty: bool,
     has_details: bool,
     has_timestamps: bool,
+    /// The streams that the client wants.
+    streams: Vec<u8>,
     until_ms: Option<u64>,
     lines: Lines,
 }
@@ -81,8 +83,9 @@ pub(crate) async fn open(
     }
     let has_tty = of_container.map_or(&service.spec, Task::spec).engine.tty;
     let (has_details, has_timestamps) = (target.flag("details") && of_container.is_none(), target.flag("timestamps"));
-    let lines = Lines::default();
-    let mut converter = Converter { service, source, has_tty, has_details, has_timestamps, until_ms, lines };
+    let wanted = [("stdout", STDOUT), ("stderr", STDERR)].into_iter().filter(|(name, _)| target.flag(name));
+    let (streams, lines) = (wanted.map(|(_, stream)| stream).collect(), Lines::default());
+    let mut converter = Converter { service, source, has_tty, has_details, has_timestamps, streams, until_ms, lines };
     let server = backend.clone();
     let frames = chunks.map_ok(move |chunk| converter.convert(&server.state(), &chunk));
     Ok(with_headers(StatusCode::OK, content_type(has_tty), Body::from_stream(frames)))
@@ -104,8 +107,8 @@ fn until_exit(chunks: Chunks, exit: Shared<BoxFuture<'static, ()>>) -> Chunks {
 }
 
 fn query(target: &Target, now_ms: u64) -> Result<String> {
-    if !target.flag("stdout") {
-        return Err(Error::invalid("pass stdout=1: a container's stdout and stderr are stored as one stream"));
+    if !target.flag("stdout") && !target.flag("stderr") {
+        return Err(Error::invalid("choose at least one stream: pass stdout=1 or stderr=1"));
     }
     let mut since_ms = target.time_ms("since")?.unwrap_or(0);
     let tail = match target.text("tail").filter(|text| *text != "all").map(str::parse::<i32>) {
@@ -118,7 +121,7 @@ fn query(target: &Target, now_ms: u64) -> Result<String> {
         Some(Ok(count)) => count.max(0),
         None => 0,
     };
-    Ok(format!("timestamps=true&tail={tail}&since={}", rfc3339(since_ms)))
+    Ok(format!("streams=true&timestamps=true&tail={tail}&since={}", rfc3339(since_ms)))
 }
 
 impl Converter {
@@ -126,14 +129,19 @@ impl Converter {
         self.lines.push(chunk).iter().filter_map(|line| self.frame(state, line)).flatten().collect()
     }
 
-    /// A line is `REPLICA | TIME TEXT`. An old agent sends no time, and a notice of the server has neither prefix.
+    /// A line is `REPLICA | STREAM TIME TEXT`. An old agent sends no time, and a notice of the server may have no prefix.
     fn frame(&self, state: &State, line: &[u8]) -> Option<Vec<u8>> {
         let is_single = matches!(self.source, Source::Container);
         let named = word(line).filter(|_| !is_single).and_then(|(name, rest)| Some((name, rest.strip_prefix(b"| ")?)));
         let (replica, rest) = named.unwrap_or(("", line));
+        let (stream, rest) = match word(rest) {
+            Some(("stdout", rest)) => (STDOUT, rest),
+            Some(("stderr", rest)) => (STDERR, rest),
+            _ => (STDERR, rest),
+        };
         let dated = word(rest).and_then(|(time, text)| Some((unix_ns(time)? / 1_000_000, text)));
         let (time_ms, text) = dated.unwrap_or((0, rest));
-        if self.until_ms.is_some_and(|until_ms| time_ms > until_ms) {
+        if !self.streams.contains(&stream) || self.until_ms.is_some_and(|until_ms| time_ms > until_ms) {
             return None;
         }
         let mut prefix = if self.has_timestamps { rfc3339(time_ms) + " " } else { String::new() };
@@ -150,7 +158,6 @@ impl Converter {
                 );
             }
         }
-        let stream = if named.is_some() || dated.is_some() { STDOUT } else { STDERR };
         Some(frame(self.has_tty, stream, &[prefix.as_bytes(), text].concat()))
     }
 }

@@ -75,6 +75,24 @@ async fn logs_come_as_written_and_of_a_service_with_the_name_in_front() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_docker_api_keeps_stderr_apart_with_dated_and_undated_lines() {
+    let (fleet, host) = one_container().await;
+    let (out, err) = ("\x01\0\0\0\0\0\0\x04one\n", "\x02\0\0\0\0\0\0\x04two\n");
+    for (time, path, expected) in [
+        ("1795168980250 ", "containers/shop-web-1/logs?stdout=1&stderr=1", format!("{out}{err}")),
+        ("", "services/shop_web/logs?stdout=1&stderr=1", format!("{out}{err}")),
+        ("1795168980250 ", "services/shop_web/logs?stdout=1", out.to_owned()),
+        ("", "containers/shop-web-1/logs?stderr=1", err.to_owned()),
+    ] {
+        let [one, two] = ["one", "two\n"].map(|line| format!("{time}{line}").into_bytes());
+        let frames = vec![FrameKind::Stdout(one), FrameKind::Stderr(two), FrameKind::Exit(0)];
+        let _order = answer(&fleet, &host, frames, false).await;
+        assert_eq!(text(&fleet, &format!("/v1/docker/{path}")).await, (200, expected), "{path}");
+    }
+    assert_eq!(text(&fleet, "/v1/docker/containers/shop-web-1/logs").await.0, 400);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_host_that_cannot_answer_says_why_and_one_that_is_not_there_is_503() {
     let (fleet, host) = one_container().await;
     assert_eq!(text(&fleet, "/v1/containers/shop-web-1/logs").await.0, 503, "no order stream yet");

@@ -41,6 +41,8 @@ struct Wanted {
     since: Option<String>,
     /// Prefix each line with its timestamp.
     timestamps: Option<bool>,
+    /// Prefix each line with `stdout` or `stderr`, before its timestamp.
+    streams: Option<bool>,
 }
 
 /// Read a container's stdout and stderr
@@ -112,7 +114,7 @@ fn merged(fleet: Arc<Fleet>, scope: Scope, options: Options) -> Response {
 }
 
 fn options(query: Query) -> Result<Options, Refusal> {
-    let query = query.only(&["follow", "tail", "since", "timestamps"])?;
+    let query = query.only(&["follow", "tail", "since", "timestamps", "streams"])?;
     let no_time = || wrong("since", "is not a valid time: use RFC 3339, such as 2026-11-20T10:03:00Z, or Unix seconds");
     let since_ms = query.text("since").map(|text| since_ms(text).ok_or_else(no_time)).transpose()?;
     Ok(Options {
@@ -120,6 +122,7 @@ fn options(query: Query) -> Result<Options, Refusal> {
         tail: query.number("tail")?,
         since_ms: since_ms.unwrap_or(0),
         timestamps: query.flag("timestamps")?,
+        streams: query.flag("streams")?,
     })
 }
 

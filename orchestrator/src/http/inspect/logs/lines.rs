@@ -8,6 +8,7 @@ const LINE_MAX_BYTES: usize = 80 << 10;
 pub struct Line {
     /// Unix ms; None = an agent of an older version, which dates none.
     pub time_ms: Option<u64>,
+    pub is_stderr: bool,
     pub text: Vec<u8>,
 }
 
@@ -15,6 +16,7 @@ pub struct Line {
 #[derive(Debug, Default)]
 pub struct Lines {
     partial: Vec<u8>,
+    is_stderr: bool,
     /// The newest time that was passed on, and how many lines had it.
     pub last_ms: u64,
     count: u32,
@@ -41,6 +43,13 @@ impl Lines {
         lines
     }
 
+    /// Sets the stream of the bytes that follow. A change ends the line that the other stream has left open.
+    pub fn switch(&mut self, is_stderr: bool) -> Vec<Line> {
+        let ended = self.push(&[], is_stderr != self.is_stderr);
+        self.is_stderr = is_stderr;
+        ended
+    }
+
     /// From here on the log is read again, beginning with what was written at `last_ms`.
     pub fn begin_again(&mut self) {
         self.partial.clear();
@@ -48,7 +57,7 @@ impl Lines {
     }
 
     fn end_line(&mut self) -> Option<Line> {
-        let line = parse(std::mem::take(&mut self.partial));
+        let line = parse(std::mem::take(&mut self.partial), self.is_stderr);
         let time_ms = line.time_ms.unwrap_or(self.last_ms);
         if time_ms == self.last_ms && self.known > 0 {
             self.known -= 1;
@@ -64,11 +73,11 @@ impl Lines {
 }
 
 /// `1795168980250 TEXT`. Milliseconds since 1970 have 13 digits until 2286.
-fn parse(line: Vec<u8>) -> Line {
+fn parse(line: Vec<u8>, is_stderr: bool) -> Line {
     let time = line.get(..13).filter(|digits| digits.iter().all(u8::is_ascii_digit) && line.get(13) == Some(&b' '));
     match time.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok()) {
-        Some(time_ms) => Line { time_ms: Some(time_ms), text: line[14..].to_vec() },
-        None => Line { time_ms: None, text: line },
+        Some(time_ms) => Line { time_ms: Some(time_ms), is_stderr, text: line[14..].to_vec() },
+        None => Line { time_ms: None, is_stderr, text: line },
     }
 }
 
@@ -92,7 +101,7 @@ mod tests {
     fn a_line_is_dated_if_its_agent_dates_it() {
         let mut lines = Lines::default();
         let told = lines.push(b"1795168980250 200 OK\n200 OK\n", false);
-        let line = |time_ms| Line { time_ms, text: b"200 OK".to_vec() };
+        let line = |time_ms| Line { time_ms, is_stderr: false, text: b"200 OK".to_vec() };
         assert_eq!(told, [line(Some(1_795_168_980_250)), line(None)]);
     }
 

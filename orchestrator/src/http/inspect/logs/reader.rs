@@ -31,6 +31,8 @@ pub struct Options {
     pub since_ms: u64,
     /// Each line with its time.
     pub timestamps: bool,
+    /// Each line with the name of its stream.
+    pub streams: bool,
 }
 
 impl Options {
@@ -41,6 +43,13 @@ impl Options {
 }
 
 pub type Out = mpsc::Sender<Result<Bytes, Infallible>>;
+
+/// One message of an agent.
+#[derive(Default)]
+pub struct Piece {
+    is_stderr: bool,
+    bytes: Vec<u8>,
+}
 
 pub struct Reader {
     fleet: Arc<Fleet>,
@@ -102,10 +111,10 @@ impl Reader {
     }
 
     /// Reads all of it. `opened` is a session that was begun, with what came of it.
-    pub async fn run(mut self, opened: Option<(Session, Bytes)>) {
+    pub async fn run(mut self, opened: Option<(Session, Piece)>) {
         let (mut failures, mut backoff) = (0, RETRY);
         let mut end = match opened {
-            Some((session, first)) => self.copy(session, &first).await,
+            Some((session, first)) => self.copy(session, Some(first)).await,
             None => self.read().await,
         };
         loop {
@@ -157,17 +166,23 @@ impl Reader {
             (order.past_endpoint_id, order.past_spec_revision) = past;
         }
         match self.fleet.orders.open(self.node_id, order).await {
-            Ok(session) => self.copy(session, &[]).await,
+            Ok(session) => self.copy(session, None).await,
             Err(error) => End::Failed(format!("{}: {error}", containers::unreachable_host(&self.fleet, self.node_id))),
         }
     }
 
-    async fn copy(&mut self, mut session: Session, first: &[u8]) -> End {
-        let mut piece = Ok(Some(Bytes::copy_from_slice(first)));
+    async fn copy(&mut self, mut session: Session, first: Option<Piece>) -> End {
+        let mut piece = Ok(Some(first.unwrap_or_default()));
         loop {
-            let is_last = !matches!(piece, Ok(Some(_)));
-            let bytes = piece.as_ref().ok().cloned().flatten().unwrap_or_default();
-            for line in self.lines.push(&bytes, is_last) {
+            let lines = match &piece {
+                Ok(Some(piece)) => {
+                    let mut lines = self.lines.switch(piece.is_stderr);
+                    lines.append(&mut self.lines.push(&piece.bytes, false));
+                    lines
+                }
+                _ => self.lines.push(&[], true),
+            };
+            for line in lines {
                 if self.pass_on(&line).await.is_err() {
                     return End::Unread;
                 }
@@ -188,21 +203,28 @@ impl Reader {
     async fn pass_on(&self, line: &Line) -> Result<(), ()> {
         let name = if self.is_named { format!("{} | ", replica_name(&self.container)) } else { String::new() };
         let time = line.time_ms.filter(|_| self.options.timestamps).map(|time_ms| rfc3339(time_ms) + " ");
-        let text = [name.as_bytes(), time.unwrap_or_default().as_bytes(), &line.text, b"\n"].concat();
+        let stream = match (self.options.streams, line.is_stderr) {
+            (false, _) => "",
+            (true, false) => "stdout ",
+            (true, true) => "stderr ",
+        };
+        let text =
+            [name.as_bytes(), stream.as_bytes(), time.unwrap_or_default().as_bytes(), &line.text, b"\n"].concat();
         self.out.send(Ok(text.into())).await.map_err(drop)
     }
 }
 
 /// Said in the place of a log.
 pub fn remark(why: &str) -> Line {
-    Line { time_ms: None, text: format!("remuda: {why}").into_bytes() }
+    Line { time_ms: None, is_stderr: true, text: format!("remuda: {why}").into_bytes() }
 }
 
 /// The next piece of a log; None at its end, an error in the host's words.
-pub async fn next(session: &mut Session) -> Result<Option<Bytes>, String> {
+pub async fn next(session: &mut Session) -> Result<Option<Piece>, String> {
     loop {
         match session.next().await {
-            Some(FrameKind::Stdout(bytes) | FrameKind::Stderr(bytes)) => return Ok(Some(bytes.into())),
+            Some(FrameKind::Stdout(bytes)) => return Ok(Some(Piece { is_stderr: false, bytes })),
+            Some(FrameKind::Stderr(bytes)) => return Ok(Some(Piece { is_stderr: true, bytes })),
             Some(FrameKind::Error(why)) => return Err(why),
             Some(FrameKind::Exit(_)) => return Ok(None),
             Some(_) => {}
