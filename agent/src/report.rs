@@ -146,6 +146,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
 struct Told {
     is_complete: bool,
     containers: BTreeMap<String, ContainerStatus>,
+    exit_count: usize,
     checks: BTreeMap<u32, CheckResult>,
     facts: Option<HostFacts>,
     /// The version of the connection record.
@@ -166,6 +167,7 @@ impl Told {
             is_applied: shown.is_applied,
             containers,
             gone,
+            exits: shown.exits.since(&mut self.exit_count),
             complete,
             problems,
             failed_ports: shown.failed_ports.clone(),

@@ -372,7 +372,7 @@ fn says_something(state: &State, node_id: u32, report: &Report) -> bool {
     let Some(live) = state.live.get(&node_id) else { return true };
     let is_news =
         live.generation != report.generation || live.problems != report.problems || live.prefetched != report.images;
-    let is_news = is_news || live.failed_ports != report.failed_ports;
+    let is_news = is_news || live.failed_ports != report.failed_ports || !report.exits.is_empty();
     let is_back = report.generation > 0 && live.state != HostState::Ready;
     let is_back = is_back || (live.is_upgrading && report.has_applied());
     let has_content = !report.containers.is_empty() || !report.gone.is_empty() || report.facts.is_some();

@@ -10,6 +10,7 @@ mod attached_names;
 pub mod attachment;
 pub mod desired;
 pub mod devices;
+pub mod exits;
 pub mod netpolicy;
 pub mod observed;
 pub mod options;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use remuda_api::link::{ContainerStatus, FailedPort};
 
 use crate::desired::Desired;
+use crate::exits::Exits;
 use crate::observed::Observed;
 use crate::told::Told;
 
@@ -20,6 +21,7 @@ pub struct Shown {
     /// The host was looked at: `containers` is all there is.
     pub is_observed: bool,
     pub containers: Vec<ContainerStatus>,
+    pub exits: Exits,
     pub failed_ports: Vec<FailedPort>,
     pub told: Option<Told>,
     pub desired: Option<Arc<Desired>>,

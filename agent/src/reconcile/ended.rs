@@ -1,10 +1,11 @@
-//! The reconcile loop's records of containers that have ended: their outcomes and their logs.
+//! The reconcile loop's records of containers that have ended: their outcomes, exit codes and logs.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use remuda_agent_model::exits::Exits;
 use remuda_agent_model::outcomes::Outcomes;
 use remuda_api::assignment::Service;
 use remuda_sys::durable;
@@ -26,6 +27,7 @@ pub(super) struct EndedContainers {
     path: PathBuf,
     outcomes: Outcomes,
     is_unsaved: bool,
+    pub(super) exits: Exits,
 }
 
 impl EndedContainers {
@@ -38,7 +40,7 @@ impl EndedContainers {
             }
             Outcomes::default()
         });
-        EndedContainers { runtimes, path, outcomes, is_unsaved: false }
+        EndedContainers { runtimes, path, outcomes, is_unsaved: false, exits: Exits::default() }
     }
 
     /// Deletes the saved logs of services that the new assignment no longer has.
@@ -69,6 +71,7 @@ impl EndedContainers {
         history: &History,
         problems: &Problems,
     ) {
+        self.exits.record(units);
         let recorded = self.outcomes.record(&desired.units, units, history);
         for unit in recorded.finished {
             let runtimes = self.runtimes.clone();

@@ -40,6 +40,7 @@ impl Reconciler {
             synced: self.current.synced,
             is_observed: true,
             containers,
+            exits: self.ended.exits.clone(),
             failed_ports: self.current.told.as_ref().map_or_else(Vec::new, |assignment| {
                 super::failed_ports::by_service(self.failures.of_frontends(), desired, assignment)
             }),

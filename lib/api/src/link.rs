@@ -24,6 +24,7 @@ mod addresses;
 mod data_sources;
 pub mod discovery;
 pub mod docker_api;
+mod exits;
 pub mod metadata;
 mod orders;
 mod permit;
@@ -40,6 +41,7 @@ use crate::tunnel::PeerPath;
 pub use crate::image::{Chunk, ContentRequest, ImageManifest};
 pub use crate::traffic::{SlowBackends, SlowBackendsRequest};
 pub use data_sources::{DATA_SOURCES_FEATURE, DataSource, WatchedSources};
+pub use exits::ContainerExit;
 pub use orders::*;
 pub use permit::{PermitRequest, Permits};
 pub use ports::FailedPort;
@@ -254,6 +256,9 @@ pub struct Report {
     /// One entry for each service with a published port that this host cannot open. Each report has all of them.
     #[prost(message, repeated, tag = "13")]
     pub failed_ports: Vec<FailedPort>,
+    /// The exits since the last report, oldest first. The first report of a connection repeats the recent ones.
+    #[prost(message, repeated, tag = "14")]
+    pub exits: Vec<ContainerExit>,
     /// Absent without encryption, and just after the agent has started.
     #[prost(message, optional, tag = "55")]
     pub encryption: Option<crate::encryption::HostReport>,

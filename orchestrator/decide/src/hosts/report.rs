@@ -6,7 +6,7 @@ use std::sync::Arc;
 use remuda_api::assignment::TrialResult;
 use remuda_api::event::EventKind;
 use remuda_api::inspection::Inspection;
-use remuda_api::link::{ContainerStatus, FailedPort, HostFacts, Report};
+use remuda_api::link::{ContainerExit, ContainerStatus, FailedPort, HostFacts, Report};
 use remuda_api::resource::{ContainerState, HostState};
 
 use crate::health;
@@ -42,6 +42,10 @@ pub fn apply_all<'a>(state: &mut State, reports: impl IntoIterator<Item = (u32, 
 fn apply_one(state: &mut State, node_id: u32, placed: &[String], report: &Report, now_ms: u64) {
     if let Some(facts) = &report.facts {
         update_facts(state, node_id, facts, now_ms);
+    }
+    for exit in report.exits.iter().take(ContainerExit::KEPT_MAX) {
+        let (name, started) = (shorten(&exit.name), clip(&exit.started, WORD_MAX_BYTES));
+        state.add_exit(node_id, ContainerExit::new(name, started, exit.spec_revision, exit.code));
     }
     for status in &report.containers {
         update_container(state, node_id, status, now_ms);

@@ -118,12 +118,13 @@ fn container(snapshots: &[&State], kind: EventKind, event: &Event, time_ms: u64)
         let message = Message { kind: "container", action, id: task.container_id(), attributes: task.labels() };
         let message = message.with("name", &task.name()).with("image", task.image());
         let last_code = task.exit_code().to_string();
+        let stop_code = snapshots.first().and_then(|state| task.known_exit_code(state)).map(|code| code.to_string());
         let code = match kind {
             EventKind::ContainerFailed => number_after(&event.message, "exited with code ")
                 .or(Some(last_code.as_str()).filter(|code| *code != "0")),
             EventKind::ContainerRestarted => number_after(&event.message, "exited with code "),
             EventKind::ContainerComplete => Some("0"),
-            EventKind::ContainerStopped => Some(last_code.as_str()),
+            EventKind::ContainerStopped => stop_code.as_deref(),
             _ => None,
         };
         match code.filter(|_| action == "die") {

@@ -211,7 +211,10 @@ fn past_status(view: View, past: &Past) -> Value {
         .with("State", state_name(past.state))
         .with("Message", state_name(past.state))
         .with("Err", (!view.is_redacted()).then_some(past.reason.as_str()))
-        .with("ContainerStatus", json!({"ContainerID": "", "PID": 0, "ExitCode": past.exit_code}))
+        .with(
+            "ContainerStatus",
+            json!({"ContainerID": "", "PID": 0, "ExitCode": past.stop_code.unwrap_or(past.exit_code)}),
+        )
         .always("PortStatus", json!({}))
         .into()
 }

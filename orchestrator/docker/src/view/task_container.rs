@@ -7,7 +7,7 @@ use regex::Regex;
 use remuda_api::moment::{rfc3339, unix_ns};
 use remuda_api::resource::{ContainerState, Health};
 use remuda_api::spec::{NetworkMode, PublishMode, RestartPolicy, ServiceSpec};
-use remuda_decide::state::{Container, State};
+use remuda_decide::state::{Container, State, replica_name};
 use remuda_decide::view::{shown_health, shown_state};
 use serde_json::{Map, Value, json};
 
@@ -65,6 +65,19 @@ pub(crate) fn follow<'a>(state: &'a State, key: &str, task_id: &str) -> Option<T
     Some(Task::current(state.services.get(&container.service_id)?, container)).filter(|task| task.id == task_id)
 }
 
+/// The task with this ID in the history of its replica.
+pub(crate) fn past<'a>(state: &'a State, key: &str, task_id: &str) -> Option<Task<'a>> {
+    let history = state.histories.get(replica_name(key))?;
+    let service = state.services.get(&history.service_id)?;
+    history.containers.iter().rev().map(|past| Task::past(service, history.replica, past)).find(|one| one.id == task_id)
+}
+
+/// The exit code of the run of container `key` that began at `started`, if it is among the recent ones of its host.
+pub(crate) fn recent_exit_code(state: &State, node_id: u32, key: &str, started: &str) -> Option<i32> {
+    let mut exits = state.live.get(&node_id)?.exits.iter();
+    exits.find(|exit| exit.name == key && exit.started == started).map(|exit| exit.code)
+}
+
 impl<'a> Task<'a> {
     pub fn current_record(&self) -> Option<&'a Container> {
         match self.record {
@@ -98,11 +111,33 @@ impl<'a> Task<'a> {
         }
     }
 
+    /// 0 if it is not known.
     pub fn exit_code(&self) -> i32 {
+        self.recorded_exit_code().unwrap_or(0)
+    }
+
+    /// A status also has the code 0 if the host has seen no exit.
+    fn recorded_exit_code(&self) -> Option<i32> {
         match self.record {
-            Record::Current(container) => container.status.as_ref().map_or(0, |status| status.exit_code),
-            Record::Past(past) => past.exit_code,
+            Record::Current(container) => {
+                let status = container.status.as_ref()?;
+                let is_clean = status.state == "complete" || status.reason.starts_with("exited with code 0");
+                (status.exit_code != 0 || is_clean || container.is_done).then_some(status.exit_code)
+            }
+            Record::Past(past) => {
+                let has_exited = past.exit_code != 0 || past.state == ContainerState::Complete;
+                past.stop_code.or(has_exited.then_some(past.exit_code))
+            }
         }
+    }
+
+    /// The exit code of its last run, if its host has reported one. `state` can be a later snapshot.
+    pub fn known_exit_code(&self, state: &State) -> Option<i32> {
+        let Some(container) = self.current_record() else { return self.recorded_exit_code() };
+        let recent = || recent_exit_code(state, self.node_id, &container.name, self.started()?);
+        let is_own = container.status.as_ref().is_some_and(|own| [0, self.spec_revision].contains(&own.spec_revision));
+        let own = is_own.then(|| self.recorded_exit_code().or_else(recent)).flatten();
+        own.or_else(|| past(state, &container.name, &self.id)?.recorded_exit_code())
     }
 
     /// None if it is not running, or runs without a check and has no fault.

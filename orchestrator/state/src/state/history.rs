@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use remuda_api::link::ContainerExit;
 use remuda_api::resource::history::PAST_CONTAINERS_MAX;
 use remuda_api::resource::{ContainerState, Health};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,9 @@ pub struct Past {
     pub state: ContainerState,
     pub reason: String,
     pub exit_code: i32,
+    /// The exit code that its host reported after it was taken out of service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_code: Option<i32>,
     pub created_ms: u64,
     pub ended_ms: u64,
 }
@@ -44,10 +48,14 @@ impl History {
     /// The position of the entry that describes `container` as it is now. A record that is updated in place stands for
     /// one container after another, and a rollback repeats a revision, so only the record's last entry can match.
     fn position_of(&self, container: &Container) -> Option<usize> {
+        self.position_of_program(container, container.program())
+    }
+
+    fn position_of_program(&self, container: &Container, program: u64) -> Option<usize> {
         let record = (&container.name, container.node_id, container.endpoint_id, container.created_ms);
         let is_of_record = |past: &Past| (&past.name, past.node_id, past.endpoint_id, past.created_ms) == record;
         let last = self.containers.iter().rposition(is_of_record)?;
-        (self.containers[last].spec_revision == container.program()).then_some(last)
+        (self.containers[last].spec_revision == program).then_some(last)
     }
 }
 
@@ -67,6 +75,7 @@ impl State {
             state,
             reason,
             exit_code: container.status.as_ref().map_or(0, |status| status.exit_code),
+            stop_code: None,
             created_ms: container.created_ms,
             ended_ms: now_ms,
         };
@@ -77,6 +86,25 @@ impl State {
         }
         history.containers.push(past);
         history.containers.drain(..history.containers.len().saturating_sub(PAST_CONTAINERS_MAX));
+    }
+
+    /// Records an exit that host `node_id` reports. The container must still have the status from before that report.
+    pub fn add_exit(&mut self, node_id: u32, exit: ContainerExit) {
+        let is_same_run = |container: &&Arc<Container>| {
+            container.node_id == node_id && container.status.as_ref().is_some_and(|own| own.started == exit.started)
+        };
+        let (replica, container) = (replica_name(&exit.name), self.containers.get(&exit.name).filter(is_same_run));
+        let at = container.and_then(|one| self.histories.get(replica)?.position_of_program(one, exit.spec_revision));
+        if let Some(at) = at
+            && let Some(history) = self.histories.get_mut(replica)
+        {
+            Arc::make_mut(history).containers[at].stop_code = Some(exit.code);
+        }
+        if let Some(live) = self.live.get_mut(&node_id).filter(|live| !live.exits.contains(&exit)) {
+            let exits = Arc::make_mut(&mut live.exits);
+            exits.push(exit);
+            exits.drain(..exits.len().saturating_sub(ContainerExit::KEPT_MAX));
+        }
     }
 
     fn outcome(&self, service: &Service, container: &Container) -> (ContainerState, String) {

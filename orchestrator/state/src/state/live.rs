@@ -50,6 +50,8 @@ pub struct Live {
     pub prefetched: Vec<ImageStatus>,
     /// The published ports that it cannot open, from its last report.
     pub failed_ports: Vec<remuda_api::link::FailedPort>,
+    /// The recent exits of its containers, oldest first.
+    pub exits: Arc<Vec<remuda_api::link::ContainerExit>>,
     /// The state of its WireGuard devices, from its last report.
     pub encryption: Option<Arc<remuda_api::encryption::HostReport>>,
     /// How many peers it reaches natively, from its last report.
