@@ -20,6 +20,8 @@ pub struct Pinning {
     pub mode: ResolveImage,
     /// If set, all other services keep their digests unless their image has changed.
     pub only: Option<Vec<String>>,
+    /// With [`ResolveImage::Never`], the selected services lose a registry's digest instead of keeping it, as in Swarm.
+    pub drops_digests: bool,
     /// The pushed images among those that the stack names, by the name in the spec.
     pub pushed: BTreeMap<String, Tag>,
     /// The results of [`Pinning::orders`], by the name in the spec.
@@ -139,6 +141,7 @@ impl Pinning {
             // An image that was loaded by hand has no registry digest.
             _ if spec.engine.pull == "never" => Source::Fixed(if pin.is_pushed { pin } else { Pin::default() }),
             _ if runtime::of_spec(state, spec) != RuntimeKind::Docker => Source::Fixed(pin),
+            (None, ResolveImage::Never) if self.drops_digests && !pin.is_pushed => Source::Fixed(Pin::default()),
             (None, ResolveImage::Never) => Source::Fixed(pin),
             (None, ResolveImage::Changed) if stored.is_some() => Source::Fixed(pin),
             (None, _) => Source::Registry(pin),
