@@ -32,6 +32,8 @@ pub struct History {
 struct Ends {
     /// Ends in a row, the last one included.
     count: u32,
+    /// How many of them were before the unit had a limit. They are not counted as attempts.
+    before_limit: u32,
     /// The last end that was counted, and the start before it, Unix milliseconds.
     last_ms: u64,
     started_ms: u64,
@@ -54,7 +56,8 @@ impl History {
     pub fn note(&mut self, wanted: &BTreeMap<String, DesiredUnit>, units: &BTreeMap<String, Unit>, now_ms: u64) {
         self.units.retain(|name, _| units.contains_key(name));
         for unit in units.values().filter(|unit| has_ended(unit)) {
-            let window_ms = wanted.get(&unit.name).and_then(|wanted| wanted.limits.window_ms).unwrap_or(WELL_AFTER_MS);
+            let limits = wanted.get(&unit.name).map(|wanted| wanted.limits);
+            let window_ms = limits.and_then(|limits| limits.window_ms).unwrap_or(WELL_AFTER_MS);
             let is_first_seen = !self.units.contains_key(&unit.name);
             let ends = self.units.entry(unit.name.clone()).or_default();
             let ended_ms = match (unit.exited_ms, ends.count) {
@@ -73,6 +76,11 @@ impl History {
                 (false, true) => unit.restarts.saturating_add(1),
                 (false, false) => ends.count.saturating_add(1),
             };
+            if limits.is_some_and(|limits| limits.max_attempts.is_none()) {
+                ends.before_limit = ends.count;
+            } else if was_well {
+                ends.before_limit = 0;
+            }
             (ends.last_ms, ends.started_ms) = (ended_ms, unit.started_ms);
             ends.was_made = unit.started_ms != 0 || unit.can_start;
         }
@@ -106,7 +114,8 @@ impl History {
     /// The unit was started again as often as it may be, in vain: how often that was.
     pub fn given_up_after(&self, name: &str, limits: &RestartLimits) -> Option<u32> {
         let max_attempts = limits.max_attempts?;
-        self.units.get(name).filter(|ends| ends.was_made && ends.count > max_attempts).map(|_| max_attempts)
+        let ends = self.units.get(name)?;
+        (ends.was_made && ends.count.saturating_sub(ends.before_limit) > max_attempts).then_some(max_attempts)
     }
 }
 
@@ -193,6 +202,17 @@ mod tests {
         assert_eq!(given_up, [None, None, None, Some(3)]);
         history.note(&wanted, &ended(10_000, 15_000), 0);
         assert_eq!(history.given_up_after(WEB, &limits), None, "it was well");
+    }
+
+    #[test]
+    fn exits_from_before_the_limit_are_not_attempts() {
+        let limits = RestartLimits { max_attempts: Some(2), ..NO_LIMITS };
+        let mut history = History::default();
+        let given_up = (1..=8).map(|end| {
+            history.note(&wanted(if end <= 5 { NO_LIMITS } else { limits }), &ended(end * 1000, end * 1000 + 1), 0);
+            history.given_up_after(WEB, &limits).is_some()
+        });
+        assert_eq!(given_up.collect::<Vec<_>>(), [false, false, false, false, false, false, false, true]);
     }
 
     #[test]
