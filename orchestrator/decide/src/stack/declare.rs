@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use remuda_api::assignment::Container;
 use remuda_api::health::request_line;
+use remuda_api::image::Reference;
 use remuda_api::resource::FieldError;
 use remuda_api::spec::{AttachmentSpec, PortSpec, PublishMode, RuntimeKind, ServiceMode, ServiceSpec, StackSpec};
 
@@ -152,7 +153,8 @@ fn service(
     };
     let port_handover = held.port_handover.filter(|_| !held.removing);
     let mut next = Service { spec: stored(spec), scale, rest, port_handover, removing: false, ..(*held).clone() };
-    let must_restart = next.spec.has_containers() && program(before, &held) != program(state, &next);
+    let must_restart = next.spec.has_containers()
+        && with_separate_digest(program(before, &held)) != with_separate_digest(program(state, &next));
     if *held == next && !must_restart {
         return Ok(None);
     }
@@ -193,11 +195,20 @@ pub(crate) fn program(state: &State, service: &Service) -> Container {
     let mut body = publish::body(state, service);
     // A running container has its bind sources, whether or not they had to exist.
     body.engine.iter_mut().flat_map(|engine| &mut engine.mounts).for_each(|mount| mount.must_exist = false);
+    // Their order follows their keys, and an imported stack has another key for its default network than its file.
+    body.networks.sort();
     // Replacing the proxies for a new drain time would close their streams after the old one.
     if service.stack == remuda_api::ingress::STACK {
         body.stop_grace_ms = 0;
     }
     Container { health_command: None, runtime, ..body }
+}
+
+/// A digest in the image's name, as Swarm writes it, means the same as a tag that the server has pinned to that digest.
+fn with_separate_digest(program: Container) -> Container {
+    let image = Reference::of(&program.image);
+    let digest = image.digest().unwrap_or(&program.image_digest).to_owned();
+    if digest.is_empty() { program } else { Container { image: image.tagged(), image_digest: digest, ..program } }
 }
 
 /// The spec as kept: the declared scale lives beside it, so a file that says the same again changes nothing.
@@ -381,6 +392,19 @@ mod tests {
             ["web: containers replaced"]
         );
         assert_eq!(spec_revision(&state), state.revision);
+    }
+
+    #[test]
+    fn a_digest_in_the_name_and_a_pin_of_the_same_digest_are_the_same_image() {
+        let with = |image: &str, digest: Option<&str>| ServiceSpec {
+            image: Some(image.into()),
+            image_digest: digest.map(Into::into),
+            ..web()
+        };
+        let mut state = fleet();
+        declare(&mut state, with("localhost/db:latest@sha256:a", None));
+        assert_eq!(declare(&mut state, with("localhost/db", Some("sha256:a"))), ["web: changed in place"]);
+        assert_eq!(declare(&mut state, with("localhost/db", Some("sha256:b"))), ["web: containers replaced"]);
     }
 
     #[test]
