@@ -10,6 +10,15 @@ pub const FEATURE: &str = "swarm-import";
 /// The replica number that stands for the one container of a global service on a host.
 pub const GLOBAL_REPLICA: u32 = 0;
 
+/// The service label with the ID of the Swarm service that a service replaces. The server stores it beside the spec.
+pub const ORIGIN_LABEL: &str = "io.remuda.swarm-service";
+/// The host label that decides `node.role` in imported stacks: `true` on Swarm's managers, and `false` on its workers.
+pub const MANAGER_LABEL: &str = "swarm.manager";
+/// The host label with Swarm's node ID, which `node.id` also matches in imported stacks.
+pub const NODE_ID_LABEL: &str = "swarm.id";
+/// The host label with the node's host name in Swarm, which `node.hostname` also matches in imported stacks.
+pub const HOSTNAME_LABEL: &str = "swarm.hostname";
+
 /// A request to an agent. It is answered in `Stdout`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -2,6 +2,7 @@
 //!
 //! Each subject has one module, with its rules and their tests:
 //! - [`stack`]: validates a stack and writes it into the [`state`]; [`access`]: what it may refer to
+//! - [`imported`]: what is special about the services of an imported Swarm
 //! - [`hosts`], [`network`], [`encryption`]: the fleet and its addresses
 //! - [`replicas`], [`placement`], [`volumes`], [`blobs`], [`health`]: which containers exist, where, and with which data
 //! - [`rollouts`], [`jobs`], [`scaling`], [`traffic`]: how they change with specs, time and load
@@ -19,6 +20,7 @@ pub mod change;
 pub mod encryption;
 pub mod health;
 pub mod hosts;
+pub mod imported;
 pub mod jobs;
 pub mod network;
 pub mod placement;

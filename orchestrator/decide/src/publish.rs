@@ -184,7 +184,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         source_ranges: service.spec.traffic.source_ranges.clone(),
         leaving: service.removing,
         host_firewall: service.spec.traffic.host_firewall,
-        port_handover: service.port_handover.map_or("", |step| step.name()).into(),
+        port_handover: crate::traffic::port_handover::of_ports(service).map_or("", |step| step.name()).into(),
         images: images(service),
         prefetch: prefetch(state, service),
         cluster_names: None,

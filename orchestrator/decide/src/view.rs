@@ -165,12 +165,12 @@ pub fn service(state: &State, service: &state::Service) -> Service {
                 .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
                 .or_else(|| port_error.clone())
                 .or_else(|| waiting::pulling(state, service))
-                .or_else(|| service.port_handover.map(|step| crate::traffic::port_handover::describe(step).to_owned()))
+                .or_else(|| crate::traffic::port_handover::reason(service).map(str::to_owned))
                 .or_else(|| contended(state, service))
                 .or_else(|| crate::scaling::view::reason(service)),
         },
         change,
-        labels: service.spec.service_labels.clone(),
+        labels: crate::imported::labels(service),
         scaling: crate::scaling::view::summary(service),
         anonymous_volumes: volumes::anonymous::targets(state, service),
         port_handover: service.port_handover,

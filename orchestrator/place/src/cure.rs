@@ -72,8 +72,8 @@ fn steps(wish: &Wish, host: &Candidate) -> Option<Vec<Step>> {
     {
         add(Effort::Other, format!("upgrade Remuda on {name}"));
     }
-    for constraint in wish.constraints.iter().filter(|constraint| !rule::meets(host, constraint)) {
-        let (effort, words) = labelled(constraint, name)?;
+    for constraint in wish.constraints.iter().filter(|constraint| !rule::meets(wish, host, constraint)) {
+        let (effort, words) = labelled(&rule::effective(wish, constraint), name)?;
         add(effort, words);
     }
     if !rule::is_let_in(wish.labels, host) {
@@ -161,7 +161,7 @@ fn another_host(wish: &Wish) -> String {
     needs.extend((claim.cpu_milli > 0).then(|| units::cpu(claim.cpu_milli)));
     needs
         .extend((claim.memory_bytes > 0).then(|| format!("{} of memory", units::bytes_rounded_up(claim.memory_bytes))));
-    needs.extend(wish.constraints.iter().map(ToString::to_string));
+    needs.extend(wish.constraints.iter().map(|constraint| rule::effective(wish, constraint).to_string()));
     needs.extend((!wish.platforms.is_empty()).then(|| format!("platform {}", wish.platforms.join(" or "))));
     match needs.is_empty() {
         true => "add a host".to_owned(),

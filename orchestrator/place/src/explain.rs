@@ -95,7 +95,9 @@ fn predicate(wish: &Wish, lack: &Lack, hosts: &[&Candidate]) -> String {
         Lack::DockerApi => (HAVE, "an agent that is too old to serve the read-only Docker socket".into()),
         Lack::PreStart => (HAVE, "an agent that is too old for pre_start hooks and image mounts".into()),
         Lack::PushedImage => (HAVE, "an agent that is too old to receive a pushed image".into()),
-        Lack::Constraint(at) => wish.constraints.get(*at).map(wanting).unwrap_or_default(),
+        Lack::Constraint(at) => {
+            wish.constraints.get(*at).map(|one| wanting(&crate::rule::effective(wish, one))).unwrap_or_default()
+        }
         Lack::Required => (["accepts", "accept"], format!("only containers with certain labels ({REQUIRE_ANY})")),
         Lack::Rule(at) => wish.rules.get(*at).map(|rule| missing(rule.affinity)).unwrap_or_default(),
         Lack::Leftover => (BE, "still stopping an old copy of this container".into()),

@@ -82,7 +82,7 @@ pub fn lack_of_kind(wish: &Wish, host: &Candidate) -> Option<Lack> {
 
 /// The first constraint this host does not meet: also what runs there has to leave then.
 pub fn lack_of_label(wish: &Wish, host: &Candidate) -> Option<Lack> {
-    wish.constraints.iter().position(|constraint| !rule::meets(host, constraint)).map(Lack::Constraint)
+    wish.constraints.iter().position(|constraint| !rule::meets(wish, host, constraint)).map(Lack::Constraint)
 }
 
 /// The first thing there is not enough of here.

@@ -81,6 +81,8 @@ pub struct Wish<'a> {
     pub penalized: Vec<u32>,
     /// Its host ports may be in use by other programs of the host.
     pub shares_ports: bool,
+    /// Its constraints refer to the nodes of an imported Swarm, which host labels describe.
+    pub uses_swarm_labels: bool,
 }
 
 impl<'a> Wish<'a> {
@@ -108,6 +110,7 @@ impl<'a> Wish<'a> {
             needs_pre_start: false,
             penalized: Vec::new(),
             shares_ports: false,
+            uses_swarm_labels: false,
         }
     }
 }

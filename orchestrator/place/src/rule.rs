@@ -1,11 +1,13 @@
 //! What a service may ask of a host, and a host of a container: constraints, affinities, required labels.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnetwork::IpNetwork;
-use remuda_api::placement::{Affinity, Beside, Constraint};
+use remuda_api::placement::{Affinity, Beside, Constraint, ROLE};
+use remuda_api::swarm::{HOSTNAME_LABEL, MANAGER_LABEL, NODE_ID_LABEL};
 
-use crate::Candidate;
+use crate::{Candidate, Wish};
 
 /// A host's label that lists container labels, `KEY=VALUE` or `KEY`, comma-separated: only containers with one of them
 /// are placed there. Rancher's name for it.
@@ -46,11 +48,24 @@ fn is_value(held: Option<&String>, wanted: &str) -> bool {
     held.map_or("", String::as_str).eq_ignore_ascii_case(wanted)
 }
 
-pub(crate) fn meets(host: &Candidate, constraint: &Constraint) -> bool {
+/// The constraint as it applies. In an imported stack, `node.role` stands for a host label.
+pub(crate) fn effective<'a>(wish: &Wish, constraint: &'a Constraint) -> Cow<'a, Constraint> {
+    if !wish.uses_swarm_labels || constraint.key != ROLE {
+        return Cow::Borrowed(constraint);
+    }
+    let equal = constraint.equal == constraint.value.eq_ignore_ascii_case("manager");
+    Cow::Owned(Constraint { key: format!("node.labels.{MANAGER_LABEL}"), equal, value: "true".to_owned() })
+}
+
+pub(crate) fn meets(wish: &Wish, host: &Candidate, constraint: &Constraint) -> bool {
+    let constraint = effective(wish, constraint);
     let wanted = constraint.value.as_str();
+    let in_swarm = |key: &str| {
+        wish.uses_swarm_labels && host.labels.get(key).is_some_and(|value| value.eq_ignore_ascii_case(wanted))
+    };
     let has = match constraint.key.as_str() {
-        "node.hostname" => host.name.eq_ignore_ascii_case(wanted),
-        "node.id" => wanted.parse() == Ok(host.node_id),
+        "node.hostname" => host.name.eq_ignore_ascii_case(wanted) || in_swarm(HOSTNAME_LABEL),
+        "node.id" => wanted.parse() == Ok(host.node_id) || in_swarm(NODE_ID_LABEL),
         "node.ip" => wanted.parse().is_ok_and(|network| match network {
             IpNetwork::V4(network) => host.underlay_ip.is_some_and(|ip| network.contains(ip)),
             IpNetwork::V6(network) => host.underlay_ip6.is_some_and(|ip| network.contains(ip)),

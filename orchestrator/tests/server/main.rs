@@ -34,6 +34,7 @@ mod session;
 mod start;
 mod status_ui;
 mod store;
+mod swarm_import;
 mod tls;
 mod unreachable;
 mod version;

@@ -5,38 +5,33 @@ use std::collections::BTreeSet;
 use remuda_api::image::Reference;
 use remuda_api::placement::{Constraint, ROLE};
 use remuda_api::spec::ServiceSpec;
-use remuda_api::swarm::SwarmNode;
+use remuda_api::swarm::{HOSTNAME_LABEL, MANAGER_LABEL, NODE_ID_LABEL, SwarmNode};
 
 use super::service::has_host_ports;
 use super::{Context, Member, Stack};
 use crate::objects::{Node, items, text};
 
 const HOSTNAME: &str = "node.hostname";
-/// The host label of Swarm's managers. The fleet's own managers are the hosts of its servers.
-const MANAGER_LABEL: &str = "swarm.manager";
 
 pub fn translate(context: Context, member: &Member, spec: &mut ServiceSpec, stack: &mut Stack) {
+    label_roles(context, stack, spec.constraints.iter().any(|constraint| constraint.key == ROLE));
     for constraint in std::mem::take(&mut spec.constraints) {
         let nodes = |field: fn(&Node) -> &str| -> Vec<&Node> {
             context.swarm.nodes.iter().filter(|node| field(node).eq_ignore_ascii_case(&constraint.value)).collect()
         };
-        let named = match constraint.key.as_str() {
-            "node.id" => nodes(|node| &node.id),
-            HOSTNAME => nodes(Node::hostname),
-            ROLE => {
-                let managers = context.swarm.nodes.iter().filter(|node| node.spec["Role"] == "manager");
-                let equal = constraint.equal == constraint.value.eq_ignore_ascii_case("manager");
-                let by_label = Constraint { equal, ..label(context, stack, MANAGER_LABEL, managers.map(|it| &it.id)) };
-                stack.differs(member, format!("{constraint} becomes {by_label}"));
-                spec.constraints.push(by_label);
-                continue;
-            }
-            _ => Vec::new(),
+        let (named, key) = match constraint.key.as_str() {
+            "node.id" => (nodes(|node| &node.id), NODE_ID_LABEL),
+            HOSTNAME => (nodes(Node::hostname), HOSTNAME_LABEL),
+            _ => (Vec::new(), ""),
         };
         match &named[..] {
             [] => spec.constraints.push(constraint),
             [node] => {
                 let value = context.host(&node.id).to_owned();
+                // The user's own file still has the original constraint.
+                if key == NODE_ID_LABEL || !value.eq_ignore_ascii_case(&constraint.value) {
+                    set_label(context, stack, &node.id, key, Some(&constraint.value));
+                }
                 spec.constraints.push(Constraint { key: HOSTNAME.to_owned(), value, equal: constraint.equal });
             }
             _ => stack.block(member, format!("several nodes match its constraint {constraint}: use node labels")),
@@ -46,7 +41,7 @@ pub fn translate(context: Context, member: &Member, spec: &mut ServiceSpec, stac
     if let Some((nodes, why)) = required_nodes(context, member, spec) {
         let constraint = match nodes.first().filter(|_| nodes.len() == 1) {
             Some(only) => Constraint { key: HOSTNAME.to_owned(), equal: true, value: context.host(only).to_owned() },
-            None => label(context, stack, &format!("swarm.service.{}", member.name), nodes.iter()),
+            None => label(context, stack, &format!("swarm.service.{}", member.name), &nodes),
         };
         if !spec.constraints.contains(&constraint) {
             stack.differs(member, format!("it gets the constraint {constraint}, because {why}"));
@@ -55,14 +50,30 @@ pub fn translate(context: Context, member: &Member, spec: &mut ServiceSpec, stac
     }
 }
 
-/// Plans a host label that exactly these nodes have, and returns the constraint that selects them.
-fn label<'a>(context: Context, stack: &mut Stack, key: &str, nodes: impl Iterator<Item = &'a String>) -> Constraint {
-    let nodes: BTreeSet<&String> = nodes.collect();
-    for (id, (host, _)) in context.fleet.iter().flat_map(|fleet| &fleet.nodes) {
-        let value = nodes.contains(id).then(|| "true".to_owned());
-        if host.labels.get(key) != value.as_ref() {
-            stack.needs.labels.entry(host.name.clone()).or_default().insert(key.to_owned(), value);
+/// Plans a label of a node's host, unless it has that value already. None removes the label.
+fn set_label(context: Context, stack: &mut Stack, node_id: &str, key: &str, value: Option<&str>) {
+    let Some((host, _)) = context.fleet.and_then(|fleet| fleet.nodes.get(node_id)) else { return };
+    if host.labels.get(key).map(String::as_str) != value {
+        stack.needs.labels.entry(host.name.clone()).or_default().insert(key.to_owned(), value.map(str::to_owned));
+    }
+}
+
+/// Plans the label that decides `node.role` in imported stacks. Changing it can move the containers of earlier imports,
+/// so an existing value is replaced only for a service that uses the role.
+fn label_roles(context: Context, stack: &mut Stack, uses_role: bool) {
+    for node in &context.swarm.nodes {
+        let host = context.fleet.and_then(|fleet| fleet.nodes.get(&node.id));
+        if uses_role || host.is_some_and(|(host, _)| !host.labels.contains_key(MANAGER_LABEL)) {
+            let value = if node.spec["Role"] == "manager" { "true" } else { "false" };
+            set_label(context, stack, &node.id, MANAGER_LABEL, Some(value));
         }
+    }
+}
+
+/// Plans a host label that exactly these nodes have, and returns the constraint that selects them.
+fn label(context: Context, stack: &mut Stack, key: &str, nodes: &BTreeSet<String>) -> Constraint {
+    for id in context.fleet.iter().flat_map(|fleet| fleet.nodes.keys()) {
+        set_label(context, stack, id, key, nodes.contains(id).then_some("true"));
     }
     Constraint { key: format!("node.labels.{key}"), equal: true, value: "true".to_owned() }
 }

@@ -36,6 +36,7 @@ pub fn wish<'a>(
             || service.spec.engine.mounts.iter().any(|mount| mount.kind == "image"),
         penalized: service.penalties.keys().copied().collect(),
         shares_ports: service.port_handover.is_some(),
+        uses_swarm_labels: crate::imported::uses_swarm_labels(state, service),
         ..Wish::of(service.id, claim)
     }
 }

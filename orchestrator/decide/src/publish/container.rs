@@ -26,6 +26,10 @@ pub(crate) fn told(state: &State, container: &state::Container) -> Option<Contai
     if service.stack == remuda_api::ingress::STACK {
         body.stop_grace_ms = current.spec.stop_grace_ms;
     }
+    // A database that it needs may still be moving.
+    if current.is_importing() {
+        body.restart_max_attempts = None;
+    }
     if let Some(expander) = Expander::of(state, service, &service.spec, container) {
         expand(&mut body, &expander);
     }

@@ -67,7 +67,7 @@ fn runs_nothing(service: &Service) -> bool {
 fn is_outdone(container: &Container, service: &Service) -> bool {
     // A scheduled run finishes with the spec that it started with.
     let starts_again = service.spec.job && service.spec.schedule.is_none();
-    starts_again && container.node_id != 0 && container.program() != service.program()
+    starts_again && (container.node_id != 0 || container.is_done) && container.program() != service.program()
 }
 
 /// Services and stacks that are being removed and have no container left; a balancer goes after those it leads to.

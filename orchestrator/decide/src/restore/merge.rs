@@ -158,6 +158,7 @@ impl Merge<'_> {
             self.state.networks = networks.into();
         } else {
             fleet.external_ips.extend(&copy.external_ips);
+            fleet.imported_stacks.extend(copy.imported_stacks.iter().cloned());
             let room = remuda_api::assignment::floating::ADDRESSES_MAX.saturating_sub(fleet.floating_ips.len());
             let missing: Vec<_> = copy.floating_ips.difference(&fleet.floating_ips).take(room).copied().collect();
             fleet.floating_ips.extend(missing);

@@ -22,7 +22,7 @@ use crate::replicas::sidekicks;
 use crate::rollouts::fields;
 use crate::state::{Phase, Rest, Rollout, Service, Stack, State};
 use crate::volumes::operations::settings;
-use crate::{publish, volumes};
+use crate::{imported, publish, volumes};
 
 /// What a change did, one line each; services that run although the spec does not name them; and what to know of it.
 #[derive(Debug, Default, PartialEq)]
@@ -46,6 +46,7 @@ pub fn stack(state: &mut State, spec: &StackSpec, prune: bool) -> Result<Declare
             Err(why) => faults.push(FieldError { field: format!("services.{name}"), message: why }),
         }
     }
+    imported::record_origins(&before, state, spec);
     // A primary's line depends on its sidekicks, so all services are declared first.
     declared.changes.extend(changed.iter().map(|id: &u32| describe(&before, state, &state.services[id])));
     let unnamed = state.services_of(&spec.name).filter(|s| !s.removing && !spec.services.contains_key(&s.name));
@@ -211,13 +212,14 @@ fn with_separate_digest(program: Container) -> Container {
     if digest.is_empty() { program } else { Container { image: image.tagged(), image_digest: digest, ..program } }
 }
 
-/// The spec as kept: the declared scale lives beside it, so a file that says the same again changes nothing.
+/// The spec as kept: the declared scale and the origin live beside it, so a file that says the same again changes nothing.
 fn stored(spec: &ServiceSpec) -> ServiceSpec {
     let mode = match spec.mode {
         ServiceMode::Replicated { .. } => ServiceMode::Replicated { replicas: None },
         ServiceMode::Global => ServiceMode::Global,
     };
     let mut spec = ServiceSpec { mode, ..spec.clone() };
+    spec.service_labels.remove(remuda_api::swarm::ORIGIN_LABEL);
     // What is written out (`remuda export`) is the same as what goes without saying.
     if spec.networks.len() == 1 && spec.networks.get(publish::DEFAULT_NETWORK) == Some(&AttachmentSpec::default()) {
         spec.networks.clear();

@@ -15,33 +15,49 @@ pub fn created(state: &State, spec: &StackSpec) -> Vec<String> {
     spec.services.keys().filter(is_new).map(|name| format!("{}/{name}", spec.name)).collect()
 }
 
-/// Sets the step of all services or of none, and returns those that changed. One that publishes no port has no step.
+/// Sets the step of all services or of none, and returns those whose ports are affected. One that publishes no port has
+/// no step, unless it comes from a Swarm: its step then marks the import as unfinished.
 pub fn set(state: &mut State, paths: &[String], step: Option<PortHandover>) -> Result<Vec<String>, Vec<FieldError>> {
     let error = |message: String| vec![FieldError { field: "services".into(), message }];
     let mut changes = Vec::new();
     for path in paths {
         let service = path.split_once('/').and_then(|(stack, name)| state.service(stack, name));
         let service = service.ok_or_else(|| error(format!("there is no service `{}`", shown(path))))?;
-        let step = step.filter(|_| service.spec.ports.iter().any(|port| port.published.is_some()));
-        if let Some(host) = step.and_then(|_| state.host_without(PORT_HANDOVER_FEATURE)) {
+        let step = step.filter(|_| publishes(service) || service.swarm_origin().is_some());
+        if let Some(host) = step.filter(|_| publishes(service)).and_then(|_| state.host_without(PORT_HANDOVER_FEATURE))
+        {
             return Err(error(format!("the agent on host {host} cannot share published ports: upgrade it first")));
         }
         if service.port_handover != step {
             changes.push(Service { port_handover: step, generation: state.revision, ..(**service).clone() });
         }
     }
-    let changed = changes.iter().map(Service::path).collect();
+    let changed = changes.iter().filter(|service| publishes(service)).map(Service::path).collect();
     for service in changes {
         state.services.insert(service.id, Arc::new(service));
     }
     Ok(changed)
 }
 
-/// The ready hosts that have not applied the latest change of one of the services.
+fn publishes(service: &Service) -> bool {
+    service.spec.ports.iter().any(|port| port.published.is_some())
+}
+
+/// The step that the hosts apply.
+pub(crate) fn of_ports(service: &Service) -> Option<PortHandover> {
+    service.port_handover.filter(|_| publishes(service))
+}
+
+/// Describes the handover of a service, if it is in one.
+pub fn reason(service: &Service) -> Option<&'static str> {
+    service.port_handover.map(|step| if publishes(service) { describe(step) } else { "its import has not finished" })
+}
+
+/// The ready hosts that have not applied the latest change of one of the services that publish ports.
 pub fn lagging_hosts<'a>(state: &'a State, paths: &[String]) -> Vec<&'a str> {
     let services = paths.iter().filter_map(|path| path.split_once('/'));
     let services = services.filter_map(|(stack, name)| state.service(stack, name));
-    let generation = services.map(|service| service.generation).max().unwrap_or(0);
+    let generation = services.filter(|service| publishes(service)).map(|service| service.generation).max().unwrap_or(0);
     let lagging = state.live.iter().filter(|(_, live)| live.state == HostState::Ready && live.generation < generation);
     lagging.filter_map(|(id, _)| Some(state.nodes.get(id)?.name.as_str())).collect()
 }

@@ -41,7 +41,7 @@ pub(super) fn service(state: &State, service: &state::Service) -> Service {
         },
         change: None,
         scaling: None,
-        labels: service.spec.service_labels.clone(),
+        labels: crate::imported::labels(service),
     }
 }
 

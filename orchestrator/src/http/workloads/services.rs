@@ -226,7 +226,10 @@ pub async fn scale(
                 changes.push(line);
             }
         }
-        sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
+        if let Some(sent) = &sent {
+            sent.store(&before, state, now_ms);
+            changes.extend(remuda_decide::imported::rerun_updated_jobs(&before, state, now_ms));
+        }
         Ok(declare::Declared { changes, ..declare::Declared::default() })
     });
     change.await

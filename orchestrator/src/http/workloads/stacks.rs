@@ -170,7 +170,10 @@ pub(super) async fn deploy(
                 &owner.vault,
             );
         }
-        sent.iter().for_each(|sent| sent.store(&before, state, now_ms));
+        if let Some(sent) = &sent {
+            sent.store(&before, state, now_ms);
+            declared.changes.extend(remuda_decide::imported::rerun_updated_jobs(&before, state, now_ms));
+        }
         let services = service_changes(&owner, &before, state, &wish.spec);
         let blocked_connections = owner.connections.blocked(&before, state);
         let index = Some(view::stack_index(state, &name));

@@ -67,6 +67,9 @@ pub struct FleetRecord {
     /// When a backup was last downloaded, in Unix milliseconds. Only the default environment has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_ms: Option<u64>,
+    /// The stacks that were imported from a Swarm. A name outlives its stack, as the stack's data on the hosts does.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub imported_stacks: BTreeSet<String>,
 }
 
 impl FleetRecord {
@@ -117,6 +120,7 @@ impl Default for FleetRecord {
             servers: Vec::new(),
             removed_servers: Vec::new(),
             last_backup_ms: None,
+            imported_stacks: BTreeSet::new(),
             cursors: Cursors::default(),
         }
     }

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use remuda_api::resource::Health;
 use remuda_api::spec::{ServiceMode, ServiceSpec};
+use remuda_api::swarm::ORIGIN_LABEL;
 use serde::{Deserialize, Serialize};
 
 use super::{About, Penalty, Phase, Recreation, Revision, Rollout};
@@ -70,9 +71,16 @@ pub struct Service {
     pub is_fully_confined: bool,
     #[serde(skip_serializing_if = "super::ScalingRecord::is_empty")]
     pub scaling: super::ScalingRecord,
-    /// Set while it shares its published ports with another program. It is not in the spec, so no rollback restores it.
+    /// Set while it shares its published ports with another program, or is being imported. It is not in the spec, so no
+    /// rollback restores it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port_handover: Option<remuda_api::traffic::PortHandover>,
+    /// The ID of the Swarm service that it replaces. Read it with [`Service::swarm_origin`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swarm_id: Option<String>,
+    /// It was imported from a Swarm, or added to such a stack later, so its constraints refer to that Swarm's nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_imported_stack: bool,
 }
 
 fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
@@ -145,6 +153,15 @@ impl Service {
             Phase::Updating | Phase::RollingBack | Phase::Paused if self.rollout.from != 0 => self.rollout.from,
             _ => self.spec_revision,
         }
+    }
+    /// The ID of the Swarm service that it replaces. Earlier releases stored it as a label in the spec.
+    pub fn swarm_origin(&self) -> Option<&String> {
+        let mut specs = std::iter::once(&self.spec).chain(self.history.iter().map(|revision| &revision.spec));
+        self.swarm_id.as_ref().or_else(|| specs.find_map(|spec| spec.service_labels.get(ORIGIN_LABEL)))
+    }
+    /// Its import from a Swarm, or the undo, has not finished.
+    pub fn is_importing(&self) -> bool {
+        self.port_handover.is_some() && self.swarm_origin().is_some()
     }
     /// The part of its containers' names that precedes the replica number.
     pub fn container_prefix(&self) -> String {

@@ -29,9 +29,8 @@ pub(super) fn check(
 ) {
     let (mut total, mut closed, mut unchecked) = (0, 0, 0);
     for service in state.services.values().filter(|service| is_visible(&service.stack) && !service.spec.job) {
-        if let Some(step) = service.port_handover.filter(|_| !service.removing) {
+        if let Some(message) = remuda_decide::traffic::port_handover::reason(service).filter(|_| !service.removing) {
             let fix = "finish the import with `remuda swarm import`, or switch back with `remuda swarm import --undo`";
-            let message = remuda_decide::traffic::port_handover::describe(step);
             findings.add(ProblemKind::PortHandover, Warning, &service.path(), message, fix.to_owned());
         }
         let is_unopened = report_unopened(state, service, findings);

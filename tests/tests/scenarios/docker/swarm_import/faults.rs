@@ -73,7 +73,8 @@ fn a_failed_import_undoes_itself_and_an_undo_refuses_other_data() -> Result<()> 
     cluster.require_database(false, 3)?;
 
     cluster.import(&["logs", "standalone"])?;
-    let containers = cluster.fleet.containers()?;
+    let mut containers = cluster.fleet.containers()?;
+    containers.retain(|container| !container["host"].is_null());
     assert_eq!(containers.len(), 3, "the job must not run: {containers:?}");
     for container in &containers {
         assert_eq!(cluster.shell(remuda_tests::stack::text(container, "name"), "wc -l </cache/starts")?, "2");
