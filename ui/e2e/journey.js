@@ -137,6 +137,9 @@ await withPage(loginUrl, async (page) => {
     await section("Administration");
     await tab("Audit log");
     await see("service.scale");
+    await page.goto("/admin/backups?q=greeter");
+    await page.waitForURL("/data/backups?q=greeter");
+    await see("Volumes, their backups");
   });
 
   await step("controls follow the role", async () => {

@@ -71,7 +71,7 @@ await withPage(loginUrl, async (page, errors) => {
   }
 
   async function secretsAndConfigs() {
-    await follow("Main", "Administration");
+    await follow("Main", "Data");
     await tab("Secrets");
     await press("Change token");
     await see("shop/web", dialog);
@@ -111,6 +111,7 @@ await withPage(loginUrl, async (page, errors) => {
   }
 
   async function hooks() {
+    await follow("Main", "Administration");
     await tab("Hooks");
     await press("Create hook");
     await choose(dialog.getByLabel("Service"), "shop/web");
@@ -125,6 +126,7 @@ await withPage(loginUrl, async (page, errors) => {
   }
 
   async function backUp() {
+    await follow("Main", "Data");
     await tab("Backups");
     // The fleet has no S3 server, so the browser answers this request itself.
     let variables;
@@ -154,7 +156,7 @@ await withPage(loginUrl, async (page, errors) => {
   }
 
   async function restoreVolume() {
-    await follow("Main", "Administration");
+    await follow("Main", "Data");
     await tab("Volumes");
     await activate(main.getByRole("link", { name: "Snapshots of shop_data" }));
     await press(/^Restore snapshot/);
@@ -225,7 +227,8 @@ await withPage(loginUrl, async (page, errors) => {
 
     const pages = {
       Network: { Networks: "shared", Policy: "81/tcp", Ingress: "serving", Encryption: "Key epoch" },
-      Administration: { Secrets: "token", Configs: "older version", Hooks: "scale to 1", Backups: "succeeded" },
+      Data: { Secrets: "token", Configs: "older version", Backups: "succeeded" },
+      Administration: { Hooks: "scale to 1" },
     };
     for (const [section, tabs] of Object.entries(pages)) {
       await follow("Main", section);

@@ -2,6 +2,7 @@
 
 import {
   Activity,
+  Database,
   Layers,
   LayoutDashboard,
   LogOut,
@@ -35,6 +36,7 @@ const SECTIONS = [
   { label: "Hosts", to: "/hosts", icon: Server },
   { label: "Service map", to: "/map", icon: Waypoints, needsAllStacks: true },
   { label: "Network", to: "/network", icon: Network },
+  { label: "Data", to: "/data", icon: Database },
   { label: "Catalog", to: "/catalog", icon: Store },
   { label: "Events", to: "/events", icon: Activity },
   { label: "Administration", to: "/admin", icon: Settings },

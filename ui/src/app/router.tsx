@@ -1,11 +1,12 @@
 import { lazy } from "react";
-import { createBrowserRouter, Navigate } from "react-router-dom";
+import { createBrowserRouter, Navigate, useLocation } from "react-router-dom";
 import { basePath } from "../api/environment";
 import { AccountPage } from "../pages/account/AccountPage";
 import { AdminPage } from "../pages/admin/AdminPage";
 import { CatalogPage } from "../pages/catalog/CatalogPage";
 import { InstallPage, UpgradePage } from "../pages/catalog/EntryPage";
 import { ContainerPage } from "../pages/containers/ContainerPage";
+import { DataPage } from "../pages/data/DataPage";
 import { HostPage } from "../pages/hosts/HostPage";
 import { HostsPage } from "../pages/hosts/HostsPage";
 import { EventsPage } from "../pages/overview/EventsPage";
@@ -19,6 +20,13 @@ import { CrashPage, NotFoundPage } from "./ErrorPages";
 
 const MapPage = lazy(() => import("../pages/map/MapPage"));
 const NetworkPage = lazy(() => import("../pages/network/NetworkPage"));
+
+/** Bookmarks may have these tabs of the Data page under /admin. */
+const DATA_TABS = ["volumes", "backups", "secrets", "configs"];
+
+function Redirect({ to }: { to: string }) {
+  return <Navigate to={to + useLocation().search} replace />;
+}
 
 const pages = [
   { index: true, element: <OverviewPage /> },
@@ -36,8 +44,10 @@ const pages = [
   { path: "catalog/installed/:stack", element: <UpgradePage /> },
   { path: "events", element: <EventsPage /> },
   { path: "network/:tab?", element: <NetworkPage /> },
+  { path: "data/:tab?", element: <DataPage /> },
   { path: "account", element: <AccountPage /> },
   { path: "admin/:tab?", element: <AdminPage /> },
+  ...DATA_TABS.map((tab) => ({ path: `admin/${tab}`, element: <Redirect to={`/data/${tab}`} /> })),
   { path: "*", element: <NotFoundPage /> },
 ];
 

@@ -19,8 +19,8 @@ export function nextSteps({ id = "", kind = "", object, area, fix }: StatusProbl
     kind.startsWith("encryption-") && ["Open encryption", "/network/encryption", "read"],
     /^(ingress|route)-/.test(kind) && ["Open the ingress", "/network/ingress", "read"],
     kind.startsWith("certificate-") && ["Open certificates", "/admin/certificates", "read"],
-    (kind.startsWith("volume-") || fix.includes("`remuda volume ")) && ["Open volumes", "/admin/volumes"],
-    kind.includes("backup-") && ["Open backups", "/admin/backups", "read"],
+    (kind.startsWith("volume-") || fix.includes("`remuda volume ")) && ["Open volumes", "/data/volumes"],
+    kind.includes("backup-") && ["Open backups", "/data/backups", "read"],
     kind === "snapshot-failed" && ["See the error", "/events?q=snapshot-failed"],
   ];
   if (service)

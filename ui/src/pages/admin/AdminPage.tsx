@@ -2,9 +2,7 @@ import { useCan } from "../../api/session";
 import { Page, Sections } from "../../components/Page";
 import { Keys, Members, Users } from "./Access";
 import { Audit } from "./Audit";
-import { Backups } from "./Backups";
-import { Blobs } from "./Blobs";
-import { Certificates, Registries, Volumes } from "./Data";
+import { Certificates, Registries } from "./Credentials";
 import { Environments } from "./Environments";
 import { Hooks } from "./Hooks";
 
@@ -17,15 +15,11 @@ export function AdminPage() {
     { label: "API keys", segment: "keys", isAllowed: can("manage"), content: <Keys /> },
     { label: "Hooks", segment: "hooks", isAllowed: true, content: <Hooks /> },
     { label: "Registries", segment: "registries", isAllowed: can("read"), content: <Registries /> },
-    { label: "Secrets", segment: "secrets", isAllowed: can("read"), content: <Blobs kind="secret" /> },
-    { label: "Configs", segment: "configs", isAllowed: can("read"), content: <Blobs kind="config" /> },
     { label: "Certificates", segment: "certificates", isAllowed: can("read"), content: <Certificates /> },
-    { label: "Volumes", segment: "volumes", isAllowed: true, content: <Volumes /> },
-    { label: "Backups", segment: "backups", isAllowed: true, content: <Backups /> },
     { label: "Audit log", segment: "audit", isAllowed: can("own"), content: <Audit /> },
   ].filter((section) => section.isAllowed);
   return (
-    <Page title="Administration" description="Access, credentials and data.">
+    <Page title="Administration" description="Environments, access and credentials.">
       <Sections base="/admin" sections={sections} />
     </Page>
   );

@@ -12,7 +12,7 @@ import type { Column } from "../../components/Table";
 import { servicePage } from "../../util/url";
 import { ListCard } from "../../widgets/ResourceList";
 import { COLUMNS } from "../../widgets/Routes";
-import { Certificates } from "../admin/Data";
+import { Certificates } from "../admin/Credentials";
 
 const CERTIFICATES: Column<RouteStatus> = {
   title: "Certificates",
