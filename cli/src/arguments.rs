@@ -1,5 +1,6 @@
 //! The command line: every command with its help and examples, which [`groups`] arranges for `remuda --help`.
 
+pub mod conventions;
 pub mod groups;
 #[cfg_attr(not(feature = "host"), path = "arguments/client_only.rs")]
 mod local;
@@ -9,7 +10,7 @@ mod reference;
 #[cfg(all(test, feature = "host"))]
 mod tests;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::client::connection::ConnectionArgs;
 use crate::command::backup;
@@ -42,8 +43,35 @@ use crate::command::tool::{completion, context, man, version};
 pub struct Cli {
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    /// Like the flag of the command, in the place where `docker compose` takes it
+    #[arg(long, hide = true, value_name = "STACK", value_parser = crate::compose_file::stack_name)]
+    project_name: Option<String>,
     #[command(subcommand)]
     pub command: Command,
+}
+
+/// The whole command line, with the spellings that all commands share.
+pub fn command() -> clap::Command {
+    conventions::apply(Cli::command())
+}
+
+impl Cli {
+    /// Passes a leading `--project-name` on to the command. The error is a usage message.
+    pub fn with_project_name(mut self) -> Result<Self, &'static str> {
+        let Some(name) = self.project_name.take() else { return Ok(self) };
+        let stack = match &mut self.command {
+            Command::Up(args) => &mut args.files.stack,
+            Command::Config(args) if args.command.is_none() => &mut args.files.stack,
+            Command::Down(args) => &mut args.stack,
+            Command::Logs(args) => &mut args.project.project_name,
+            Command::Ps(args) => &mut args.project.project_name,
+            _ => return Err("--project-name applies only to `up`, `down`, `ps`, `logs` and `config`"),
+        };
+        match stack.replace(name) {
+            Some(_) => Err("the stack is named twice"),
+            None => Ok(self),
+        }
+    }
 }
 
 #[derive(Subcommand)]
@@ -71,6 +99,7 @@ pub enum Command {
     #[command(after_help = "Examples:
   remuda up -f compose.yaml -s shop            deploy and wait until the stack is running
   remuda up -s shop                            use compose.yaml in the current directory
+  remuda up web                                deploy only one service and its dependencies
   remuda up -f compose.yaml -s shop --plan     preview the changes; exits with 2 if there are any
   remuda up -s shop --plan -o json | jq '.[] | select(.action != \"unchanged\")'
   remuda up -s shop --build                    build the images with the local Docker first
@@ -96,6 +125,7 @@ pub enum Command {
     /// Remove a stack
     #[command(after_help = "Examples:
   remuda down shop                 wait until all containers are removed
+  remuda down                      remove the stack of the Compose file in this directory, after asking
   remuda down shop -d              do not wait
   remuda down shop --yes           do not ask for confirmation
   remuda down shop --timeout 5m
@@ -110,6 +140,7 @@ Named volumes are kept. Anonymous volumes are not used again, and `docker volume
   remuda ps                        all containers in the fleet
   remuda ps shop                   the containers of one stack
   remuda ps shop/web --host h2     the containers of one service on one host
+  remuda ps -q shop                only their names
   remuda ps shop -o wide           more columns, and the last log lines of failed containers
   remuda ps shop -o json | jq -r '.[] | select(.state == \"failed\") | .reason'")]
     Ps(ps::Args),

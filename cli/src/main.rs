@@ -11,7 +11,8 @@ mod command;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::FromArgMatches;
+use clap::error::ErrorKind;
 use remuda_client::{client, common, compose_file};
 use remuda_output::{follow, output};
 
@@ -42,9 +43,10 @@ fn main() -> ExitCode {
 }
 
 fn parse() -> Result<Cli, clap::Error> {
-    let mut root = arguments::groups::with_grouped_help(Cli::command());
+    let mut root = arguments::groups::with_grouped_help(arguments::command());
     let matches = root.try_get_matches_from_mut(std::env::args_os())?;
-    Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut root))
+    let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut root))?;
+    cli.with_project_name().map_err(|message| root.error(ErrorKind::ArgumentConflict, message))
 }
 
 /// Prints the help or a usage error. clap repeats an invalid argument as it is, so control characters are escaped here.
@@ -80,11 +82,11 @@ fn run(cli: Cli) -> Outcome {
 /// What a user wants to see or have changed.
 fn tell(command: Command, connection: &ConnectionArgs) -> Outcome {
     match command {
-        Command::Completion(args) => command::tool::completion::run(args, Cli::command()),
+        Command::Completion(args) => command::tool::completion::run(args, arguments::command()),
         Command::Config(args) if args.command.is_none() => command::storage::config::run(args),
         Command::Context(command) => command::tool::context::run(command, connection),
         Command::Local(command) => command.run(connection),
-        Command::Man(args) => command::tool::man::run(args, Cli::command()),
+        Command::Man(args) => command::tool::man::run(args, arguments::command()),
         command => ask(command, connection),
     }
 }
@@ -106,7 +108,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Version(args) => command::tool::version::run(args, connection).await,
         Command::Token(command) => command::fleet::token::run(command, &client()?).await,
         Command::Servers(args) => command::fleet::servers::run(args, &client()?).await,
-        Command::Down(args) => command::deploy::down::run(args, &client()?).await,
+        Command::Down(args) => command::deploy::down::run(args, connection).await,
         Command::Ps(args) => command::observe::ps::run(args, &client()?).await,
         Command::Services(args) => command::observe::services::services(args, &client()?).await,
         Command::Stacks(args) => command::observe::services::stacks(args, &client()?).await,

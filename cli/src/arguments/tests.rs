@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 
 use super::groups::GROUPS;
-use super::{Cli, reference};
+use super::reference;
 use crate::command::tool::man;
 
 /// Everything that a user can type, one line each, in the format of `tests/released-commands.txt`.
@@ -34,13 +34,13 @@ fn spellings(command: &Command, path: &str, lines: &mut BTreeSet<String>) {
 
 #[test]
 fn the_definition_is_consistent() {
-    Cli::command().debug_assert();
+    super::command().debug_assert();
 }
 
 #[test]
 fn no_released_command_alias_or_flag_is_removed() {
     let mut current = BTreeSet::new();
-    spellings(&Cli::command(), "remuda", &mut current);
+    spellings(&super::command(), "remuda", &mut current);
     if let Some(path) = std::env::var_os("REMUDA_COMMANDS_FILE") {
         std::fs::write(path, current.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();
     }
@@ -51,7 +51,7 @@ fn no_released_command_alias_or_flag_is_removed() {
 
 #[test]
 fn every_visible_command_is_under_exactly_one_heading() {
-    let root = Cli::command();
+    let root = super::command();
     let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
     let mut visible: Vec<&str> = visible.map(Command::get_name).collect();
     let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
@@ -62,7 +62,7 @@ fn every_visible_command_is_under_exactly_one_heading() {
 
 #[test]
 fn init_and_join_take_the_flags_of_server_and_agent() {
-    let root = Cli::command();
+    let root = super::command();
     let flags = |name| -> BTreeSet<&str> {
         root.find_subcommand(name).unwrap().get_arguments().filter_map(clap::Arg::get_long).collect()
     };
@@ -79,7 +79,7 @@ fn init_and_join_take_the_flags_of_server_and_agent() {
 #[test]
 fn the_reference_page_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/cli.md");
-    let page = reference::page(Cli::command());
+    let page = reference::page(super::command());
     if std::env::var_os("REMUDA_BLESS").is_some() {
         std::fs::write(&path, &page).unwrap();
     }
@@ -89,7 +89,7 @@ fn the_reference_page_is_up_to_date() {
 
 #[test]
 fn every_command_has_a_page_with_its_examples_and_its_commands() {
-    let pages = man::pages(Cli::command());
+    let pages = man::pages(super::command());
     assert_eq!(pages.first().map(|page| page.file.as_str()), Some("remuda.1"));
     for page in &pages {
         assert!(page.text.contains(".SH EXAMPLES\n.nf\n"), "{} has no examples", page.file);

@@ -12,6 +12,8 @@ pub mod ingress;
 pub mod local;
 pub mod network;
 pub mod observe;
+pub mod project;
+pub mod result;
 #[cfg(feature = "host")]
 pub mod setup;
 pub mod storage;

@@ -23,7 +23,7 @@ pub struct FileArgs {
     #[arg(short, long = "file", value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// Stack name [default: COMPOSE_PROJECT_NAME, `name:` in the file, or the name of the file's directory]
-    #[arg(short, long, value_name = "STACK", value_parser = stack_name)]
+    #[arg(short, long, visible_alias = "project-name", value_name = "STACK", value_parser = stack_name)]
     pub stack: Option<String>,
     /// Rancher Compose file, or `none` to ignore it [default: rancher-compose.yml next to the Compose file]
     #[arg(long, value_name = "FILE")]
@@ -63,6 +63,24 @@ pub fn name(args: &FileArgs) -> Result<String, Failure> {
     }
 }
 
+/// The name of the stack that the files of the current directory describe, if there are any. It prints nothing.
+pub fn default_name() -> Option<String> {
+    Files::find(&Options::default(), |_| {}).ok().map(|files| files.stack)
+}
+
+/// Enables all profiles if one of `services` is not in an active one: naming a service enables it, as in Docker.
+pub fn enable_services(args: &mut FileArgs, services: &[String]) {
+    // Standard input and pipes can be read only once.
+    let mut paths = args.files.iter().chain(&args.env_files);
+    if services.is_empty() || !paths.all(|path| path.is_file() || path.is_dir()) {
+        return;
+    }
+    let active = Files::find(&options(args), |_| {}).and_then(|files| files.load_for_display());
+    if !active.is_ok_and(|spec| services.iter().all(|name| spec.services.contains_key(name))) {
+        args.profiles = vec!["*".to_owned()];
+    }
+}
+
 /// The `KEY=VALUE` lines of the files. Later files take precedence, and the environment is not read.
 pub fn read_answers(paths: &[PathBuf]) -> Result<BTreeMap<String, String>, Failure> {
     Ok(disk::read_answers_with_log(paths, |line| errln!("{line}"))?)
@@ -83,10 +101,13 @@ impl Given {
 }
 
 fn find(args: &FileArgs) -> Result<Files, Error> {
+    Files::find(&options(args), |line| errln!("{line}"))
+}
+
+fn options(args: &FileArgs) -> Options<'_> {
     let FileArgs { files, stack, rancher_file, env_files, profiles, allowed_folders, dialect } = args;
     let (stack, rancher_file) = (stack.as_deref(), rancher_file.as_deref());
-    let options = Options { files, stack, rancher_file, env_files, profiles, allowed_folders, dialect: *dialect };
-    Files::find(&options, |line| errln!("{line}"))
+    Options { files, stack, rancher_file, env_files, profiles, allowed_folders, dialect: *dialect }
 }
 
 /// Problems in the files are printed here, because each has an excerpt of its file.

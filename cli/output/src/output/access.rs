@@ -46,6 +46,10 @@ impl Row for Quota {
             cell(used.ports, limits.ports, |count| count.to_string()),
         ]
     }
+
+    fn id(&self) -> String {
+        self.stack.clone().unwrap_or_else(|| "environment".to_owned())
+    }
 }
 
 impl Row for Hook {

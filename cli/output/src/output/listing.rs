@@ -27,6 +27,33 @@ pub struct OutputArgs {
     pub output: Format,
 }
 
+/// `-o` and `-q`, on a listing whose rows have names.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct ListingArgs {
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
+    pub output: Format,
+    /// Print only the names or IDs
+    #[arg(short, long, conflicts_with = "output")]
+    pub quiet: bool,
+}
+
+impl ListingArgs {
+    pub fn print<R: Row>(self, rows: &[R]) -> Result<(), Failure> {
+        match self.quiet {
+            true => out(&rows.iter().map(|row| escape::line(&row.id()) + "\n").collect::<String>()),
+            false => print(rows, self.output),
+        }
+    }
+}
+
+impl From<OutputArgs> for ListingArgs {
+    fn from(OutputArgs { output }: OutputArgs) -> Self {
+        Self { output, quiet: false }
+    }
+}
+
 /// Something that is listed: one row each.
 pub trait Row: Serialize {
     const COLUMNS: &'static [&'static str];
@@ -40,6 +67,10 @@ pub trait Row: Serialize {
     const MULTILINE: &'static [&'static str] = &[];
     /// As many cells as there are columns, the wide ones last; several lines in one only where `is_wide`.
     fn cells(&self, is_wide: bool) -> Vec<String>;
+    /// What `--quiet` prints: the word that other commands take for this row. The default is the first cell.
+    fn id(&self) -> String {
+        self.cells(true).into_iter().next().unwrap_or_default()
+    }
 }
 
 pub fn print<R: Row>(rows: &[R], format: Format) -> Result<(), Failure> {

@@ -75,6 +75,10 @@ impl Row for Revision {
             or_dash(&self.image),
         ]
     }
+
+    fn id(&self) -> String {
+        self.revision.to_string()
+    }
 }
 
 /// An address as it is written before a port: IPv6 has brackets.

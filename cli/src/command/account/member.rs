@@ -6,8 +6,9 @@ use remuda_api::access::{Member, MemberKind, MemberSet, Role};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::failure::Outcome;
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda member add ann --role owner
@@ -32,6 +33,8 @@ A user has the highest role among their own and those of their groups."
         /// owner, member, restricted or read-only
         #[arg(long)]
         role: Role,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// List the members of the environment
     #[command(
@@ -39,7 +42,7 @@ A user has the highest role among their own and those of their groups."
         after_help = "Examples:
   remuda member ls --environment staging"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove a user or group from the environment, and end the streams that depend on it
     #[command(
         visible_alias = "remove",
@@ -67,12 +70,12 @@ impl Name {
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Add { member, role } => {
+        Command::Add { member, role, result } => {
             let (path, body) = (member.path(), MemberSet { role });
             let added: Member = client.send(Method::PUT, &path, &body).await.map_err(Refusal::into_failure)?;
-            outln!("{} {}: {}", added.kind.name(), added.name, added.role)?;
+            result.print(&added, format!("{} {}: {}", added.kind.name(), added.name, added.role))?;
         }
-        Command::Ls(args) => print(&client.get::<Vec<Member>>(&["members"]).await?, args.output)?,
+        Command::Ls(args) => args.print(&client.get::<Vec<Member>>(&["members"]).await?)?,
         Command::Rm(member) => {
             client.delete(&member.path()).await.map_err(Refusal::into_failure)?;
             outln!("{} {}: removed", member.path()[1], member.name)?;

@@ -11,10 +11,11 @@ use reqwest::Method;
 
 use super::secret;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::confirm::{Confirm, Impact};
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda provider set oidc corp --issuer https://id.example.com --client-id remuda --secret-file secret.txt
@@ -33,7 +34,7 @@ pub enum Command {
   remuda provider ls
   remuda provider ls -o json                   all settings"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove a login provider, with its users, their sessions, and the memberships of its users and groups
     #[command(
         visible_alias = "remove",
@@ -79,6 +80,8 @@ pub struct SessionArgs {
     /// How long a login lasts [default: 16h]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     session_ttl: Option<Duration>,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 #[derive(clap::Args)]
@@ -179,7 +182,7 @@ pub struct GitHubArgs {
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Set(kind) => set(kind, client).await?,
-        Command::Ls(args) => print(&client.get::<Vec<Provider>>(&["providers"]).await?, args.output)?,
+        Command::Ls(args) => args.print(&client.get::<Vec<Provider>>(&["providers"]).await?)?,
         Command::Rm { name, confirm } => {
             confirm.check(impact(&name, client).await, &format!("Remove login provider {name}?"))?;
             client.delete(&["providers", &name]).await.map_err(Refusal::into_failure)?;
@@ -209,7 +212,7 @@ async fn set(kind: Kind, client: &Client) -> Result<(), Failure> {
     if !stored.settings.backend.takes_password() {
         errln!("For logins in a browser, register the redirect URL {}", client.url(&["login", "callback", &name])?);
     }
-    outln!("{name}: stored")
+    sessions.result.print(&stored, format!("{name}: stored"))
 }
 
 impl Kind {

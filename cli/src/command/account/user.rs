@@ -8,8 +8,9 @@ use reqwest::Method;
 
 use super::secret::{self, PasswordArgs};
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda user create ann --group dev
@@ -35,6 +36,8 @@ pub enum Command {
         groups: Vec<String>,
         #[command(flatten)]
         password: PasswordArgs,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// List users
     #[command(
@@ -43,7 +46,7 @@ pub enum Command {
   remuda user ls
   remuda user ls -o json | jq -r '.[] | select(.admin) | .name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Disable or enable a user, or change their groups or administrator rights
     #[command(after_help = "Examples:
   remuda user update ann --disabled true       also ends the user's sessions
@@ -80,7 +83,7 @@ An external user can log in again if one of their groups is a member. To prevent
     /// List your sessions, or as an administrator those of all users
     #[command(after_help = "Examples:
   remuda user sessions")]
-    Sessions(OutputArgs),
+    Sessions(ListingArgs),
     /// End sessions and their open streams
     #[command(after_help = "Examples:
   remuda user revoke ann@corp                  all sessions of a user
@@ -107,27 +110,29 @@ pub struct UpdateArgs {
     /// Replace the groups of a local account, separated by commas
     #[arg(long, value_name = "NAMES", group = "changes")]
     groups: Option<String>,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Create { name, admin, groups, password } => {
+        Command::Create { name, admin, groups, password, result } => {
             let has_password = split_name(&name).1 == LOCAL || password.path().is_some();
             let password = has_password.then(|| password.chosen()).transpose()?;
             let groups = Some(groups).filter(|groups| !groups.is_empty());
             let change = UserChange { password, admin: admin.then_some(true), groups, disabled: None };
-            send(client, Method::PUT, &name, &change, "created").await?;
+            send(client, Method::PUT, &name, &change, "created", result).await?;
         }
-        Command::Ls(args) => print(&client.get::<Vec<User>>(&["users"]).await?, args.output)?,
-        Command::Update(UpdateArgs { name, admin, disabled, groups }) => {
+        Command::Ls(args) => args.print(&client.get::<Vec<User>>(&["users"]).await?)?,
+        Command::Update(UpdateArgs { name, admin, disabled, groups, result }) => {
             let split =
                 |all: String| all.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect();
             let change = UserChange { password: None, admin, disabled, groups: groups.map(split) };
-            send(client, Method::PATCH, &name, &change, "updated").await?;
+            send(client, Method::PATCH, &name, &change, "updated", result).await?;
         }
         Command::Passwd { name: Some(name), password, .. } => {
             let change = UserChange { password: Some(password.chosen()?), ..UserChange::default() };
-            send(client, Method::PATCH, &name, &change, "password changed").await?;
+            send(client, Method::PATCH, &name, &change, "password changed", ResultArgs::default()).await?;
         }
         Command::Passwd { name: None, current_password_file, password } => {
             let current_password = match current_password_file {
@@ -141,15 +146,22 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             client.delete(&["users", &name]).await.map_err(Refusal::into_failure)?;
             outln!("{name}: removed")?;
         }
-        Command::Sessions(args) => print(&client.get::<Vec<Session>>(&["sessions"]).await?, args.output)?,
+        Command::Sessions(args) => args.print(&client.get::<Vec<Session>>(&["sessions"]).await?)?,
         Command::Revoke { target } => revoke(client, &target).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn send(client: &Client, method: Method, name: &str, change: &UserChange, done: &str) -> Result<(), Failure> {
+async fn send(
+    client: &Client,
+    method: Method,
+    name: &str,
+    change: &UserChange,
+    done: &str,
+    result: ResultArgs,
+) -> Result<(), Failure> {
     let user: User = client.send(method, &["users", name], change).await.map_err(Refusal::into_failure)?;
-    outln!("{}: {done}", user.name)
+    result.print(&user, format!("{}: {done}", user.name))
 }
 
 async fn revoke(client: &Client, target: &str) -> Result<(), Failure> {

@@ -18,7 +18,7 @@ use crate::compose_file::{self, stack_name};
 use crate::follow::Follow;
 use crate::follow::converge::{Aim, Goal};
 use crate::follow::progress::{Scope, Want};
-use crate::output::listing::{Format, json, out, outln};
+use crate::output::listing::{Format, OutputArgs, json, out, outln};
 use crate::output::plan;
 
 #[derive(clap::Args)]
@@ -89,7 +89,8 @@ pub(super) async fn upgrade(args: UpgradeArgs, client: &Client) -> Outcome {
         if !answers.is_empty() {
             return Err(Failure::usage("answers need a stack").advice("run `remuda catalog upgrade STACK`"));
         }
-        return super::list_installed(args.common.output, client).await.map(|()| ExitCode::SUCCESS);
+        let output = OutputArgs { output: args.common.output };
+        return super::list_installed(output.into(), client).await.map(|()| ExitCode::SUCCESS);
     };
     let mut version = args.version.unwrap_or_default();
     // For any other stack, the server explains why it cannot be upgraded.

@@ -10,10 +10,11 @@ use reqwest::Method;
 
 use crate::client::{Client, Refusal};
 use crate::command::account::secret::PasswordArgs;
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::output::catalog;
-use crate::output::listing::{Format, OutputArgs, json, out, outln, print};
+use crate::output::listing::{Format, ListingArgs, OutputArgs, json, out, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda catalog add community https://github.com/rancher/community-catalog.git
@@ -53,7 +54,7 @@ The server fetches the repository and stores the credentials encrypted. Add a ca
         #[arg(long)]
         catalogs: bool,
         #[command(flatten)]
-        output: OutputArgs,
+        output: ListingArgs,
     },
     /// Find entries by name, description or category
     #[command(after_help = "Examples:
@@ -63,7 +64,7 @@ The server fetches the repository and stores the credentials encrypted. Add a ca
         #[arg(required = true, value_name = "WORD")]
         words: Vec<String>,
         #[command(flatten)]
-        output: OutputArgs,
+        output: ListingArgs,
     },
     /// Show an entry with its versions, questions and README
     #[command(after_help = "Examples:
@@ -96,6 +97,8 @@ The stack keeps the answers that you do not replace. Without a stack, it lists t
     Refresh {
         /// Catalog name [default: all catalogs]
         name: Option<String>,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Remove a catalog; its stacks keep running
     #[command(
@@ -132,6 +135,8 @@ pub struct AddArgs {
     /// Replace a catalog of this name that has another URL
     #[arg(long)]
     replace: bool,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 #[derive(clap::Args)]
@@ -147,14 +152,14 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Install(args) => return deploy::install(args, client).await,
         Command::Upgrade(args) => return deploy::upgrade(args, client).await,
-        Command::Refresh { name } => return refresh(name, client).await,
+        Command::Refresh { name, result } => return refresh(name, result, client).await,
         Command::Add(args) => add(args, client).await?,
-        Command::Ls { installed: true, output, .. } => list_installed(output.output, client).await?,
-        Command::Ls { catalogs: true, output, .. } => print(&catalogs(client).await?, output.output)?,
-        Command::Ls { catalog, output, .. } => list(&catalog.unwrap_or_default(), output.output, client).await?,
+        Command::Ls { installed: true, output, .. } => list_installed(output, client).await?,
+        Command::Ls { catalogs: true, output, .. } => output.print(&catalogs(client).await?)?,
+        Command::Ls { catalog, output, .. } => list(&catalog.unwrap_or_default(), output, client).await?,
         Command::Search { words, output } => {
             catalogs(client).await?;
-            print(&entries(&[("q", &words.join(" "))], client).await?, output.output)?;
+            output.print(&entries(&[("q", &words.join(" "))], client).await?)?;
         }
         Command::Show { entry, output } => match entry.fetch(client).await? {
             version if output.output == Format::Json => out(&json(&version)?)?,
@@ -186,28 +191,35 @@ async fn add(args: AddArgs, client: &Client) -> Result<(), Failure> {
         replace: args.replace,
     };
     errln!("fetching {}", args.name);
-    summarise(&client.send_slow(Method::PUT, &["catalogs", &args.name], &body).await.map_err(Refusal::into_failure)?)
+    let added = client.send_slow(Method::PUT, &["catalogs", &args.name], &body).await.map_err(Refusal::into_failure)?;
+    summarise(&added, args.result)?;
+    args.result.json(&added)
 }
 
-async fn refresh(name: Option<String>, client: &Client) -> Outcome {
+async fn refresh(name: Option<String>, result: ResultArgs, client: &Client) -> Outcome {
     let names = match name {
         Some(name) => vec![name],
         None => client.get::<Vec<Catalog>>(&["catalogs"]).await?.into_iter().map(|catalog| catalog.name).collect(),
     };
-    let mut code = ExitCode::SUCCESS;
+    let (mut code, mut refreshed) = (ExitCode::SUCCESS, Vec::new());
     for name in names {
         match client.send_slow(Method::POST, &["catalogs", &name, "refresh"], &()).await {
-            Ok(catalog) => summarise(&catalog)?,
+            Ok(catalog) => {
+                summarise(&catalog, result)?;
+                refreshed.push(catalog);
+            }
             Err(refusal) => code = refusal.into_failure().report(),
         }
     }
+    result.json(&refreshed)?;
     Ok(code)
 }
 
-fn summarise(catalog: &Catalog) -> Result<(), Failure> {
+fn summarise(catalog: &Catalog, result: ResultArgs) -> Result<(), Failure> {
     catalog.warnings.iter().for_each(|warning| errln!("warning: {}: {warning}", catalog.name));
     let commit = catalog.commit.get(..10).map(|commit| format!(" at commit {commit}")).unwrap_or_default();
-    outln!("{}: {} {}{commit}", catalog.name, catalog.entries, if catalog.entries == 1 { "entry" } else { "entries" })
+    let noun = if catalog.entries == 1 { "entry" } else { "entries" };
+    result.line(format!("{}: {} {noun}{commit}", catalog.name, catalog.entries))
 }
 
 /// Also brings the server's copies up to date, and warns about those for which that fails.
@@ -225,9 +237,9 @@ async fn stacks(query: &[(&str, &str)], client: &Client) -> Result<Vec<CatalogSt
     client.look_up_query(&["catalog-stacks"], query).await.map_err(Refusal::into_failure)
 }
 
-async fn list(catalog: &str, format: Format, client: &Client) -> Result<(), Failure> {
+async fn list(catalog: &str, output: ListingArgs, client: &Client) -> Result<(), Failure> {
     catalogs(client).await?;
-    print(&entries(&[("catalog", catalog)], client).await?, format)?;
+    output.print(&entries(&[("catalog", catalog)], client).await?)?;
     for CatalogStack { stack, version, upgrades, .. } in stacks(&[], client).await? {
         if let Some(newest) = upgrades.last() {
             errln!(
@@ -238,12 +250,12 @@ async fn list(catalog: &str, format: Format, client: &Client) -> Result<(), Fail
     Ok(())
 }
 
-async fn list_installed(format: Format, client: &Client) -> Result<(), Failure> {
+async fn list_installed(output: ListingArgs, client: &Client) -> Result<(), Failure> {
     let stacks = stacks(CHECK, client).await?;
     for stack in &stacks {
         stack.error.iter().for_each(|error| errln!("warning: {}: {error}", stack.stack));
     }
-    print(&stacks, format)
+    output.print(&stacks)
 }
 
 impl EntryArgs {

@@ -11,10 +11,10 @@ use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
 use crate::command::fleet::host::{self, exact_host, host_named, label_changes};
 use crate::command::fleet::{drain, servers};
+use crate::command::result::ResultArgs;
 use crate::common::failure::{Failure, Outcome};
 use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
-use crate::output::listing::outln;
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -100,6 +100,8 @@ pub struct UpdateArgs {
     confirm: Confirm,
     /// Full name or ID (prefixes are not accepted)
     name: String,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -122,7 +124,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Inspect { name } => host::inspect(&name, &client()?).await,
         Command::Update(args) => {
             let patch = patch(&args)?;
-            update(&args.name, &patch, args.confirm, &client()?).await
+            update(&args, &patch, &client()?).await
         }
         Command::Promote { names } => servers::promote(&names, &client()?).await,
         Command::Demote { names } => servers::demote(&names, &client()?).await,
@@ -135,18 +137,18 @@ async fn list(options: &ListOptions, client: &Client) -> Outcome {
     options.retain(&mut hosts)?;
     match options.print_custom(&hosts)? {
         true => Ok(ExitCode::SUCCESS),
-        false => host::show(&hosts, options.output, true),
+        false => host::show(&hosts, options.output.into(), true),
     }
 }
 
 /// Prints the name, as Swarm does.
-async fn update(typed: &str, patch: &HostPatch, confirm: Confirm, client: &Client) -> Outcome {
-    let name = exact_host(client, typed).await?;
+async fn update(args: &UpdateArgs, patch: &HostPatch, client: &Client) -> Outcome {
+    let name = exact_host(client, &args.name).await?;
     if patch.availability == Some(Availability::Drain) {
-        drain::announce(&name, &[], confirm, client).await?;
+        drain::announce(&name, &[], args.confirm, client).await?;
     }
     let host: Host = client.send(Method::PATCH, &["hosts", &name], patch).await.map_err(Refusal::into_failure)?;
-    outln!("{}", host.name)?;
+    args.result.print(&host, &host.name)?;
     Ok(ExitCode::SUCCESS)
 }
 

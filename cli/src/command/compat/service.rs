@@ -18,7 +18,7 @@ use crate::follow::converge::{Aim, Goal};
 use crate::follow::progress::{Scope, Want};
 use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
-use crate::output::listing::outln;
+use crate::output::listing::{OutputArgs, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda service ls
@@ -99,6 +99,8 @@ pub struct RollbackArgs {
     /// Return immediately instead of waiting for the change to finish
     #[arg(short, long)]
     detach: bool,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 #[derive(clap::Args)]
@@ -130,7 +132,9 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         }
         Command::Create(args) => crate::command::deploy::run::run(args, connection).await,
         Command::Update(args) => update::run(args, &client()?).await,
-        Command::Rollback(RollbackArgs { follow, detach }) => rollout::undo_exact(follow, detach, &client()?).await,
+        Command::Rollback(RollbackArgs { follow, detach, output }) => {
+            rollout::undo_exact(follow, detach, output, &client()?).await
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use crate::compose_file::{FileArgs, stack_name};
 use crate::follow::Follow;
 use crate::output::confirm::Confirm;
 use crate::output::docker::{ListOptions, help};
+use crate::output::listing::OutputArgs;
 
 pub const EXAMPLES: &str = "Examples:
   remuda stack deploy -c docker-compose.yml shop
@@ -80,6 +81,9 @@ pub enum Command {
     Config {
         #[command(flatten)]
         files: ComposeFiles,
+        /// Output format
+        #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
+        output: config::Format,
     },
     /// Show or delete the Compose files that the server stores with a stack
     #[command(subcommand, after_help = source::EXAMPLES)]
@@ -123,6 +127,8 @@ pub struct DeployArgs {
     /// Stack name
     #[arg(value_parser = stack_name)]
     stack: String,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 #[derive(clap::Args)]
@@ -149,7 +155,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
         }
         Command::Services { stack, options } => services::as_swarm(Some(&stack), &options, &client()?).await,
         Command::Rm(args) => remove(args, &client()?).await,
-        Command::Config { files } => config::run(files.config()),
+        Command::Config { files, output } => config::run(config::Args { output, ..files.config() }),
         Command::Source(command) => source::run(command, &client()?).await,
     }
 }
@@ -175,6 +181,7 @@ impl DeployArgs {
             confirm: self.confirm,
             publish_private_ports: self.publish_private_ports,
             overwrite_rotated: self.overwrite_rotated,
+            output: self.output.output,
             ..up::Args::default()
         }
     }

@@ -10,6 +10,7 @@ use super::swarm_import;
 use crate::client::Client;
 use crate::client::connection::ConnectionArgs;
 use crate::command::fleet::token;
+use crate::command::result::ResultArgs;
 use crate::common::failure::Outcome;
 use crate::output::listing::outln;
 
@@ -29,7 +30,7 @@ Each call creates a new token that is valid for one host and 15 minutes. For oth
 `remuda token create --uses 10 --ttl 1h`.")]
     JoinToken {
         /// Print only the token
-        #[arg(short, long)]
+        #[arg(short, long, conflicts_with = "output")]
         quiet: bool,
         /// Revoke all earlier tokens; hosts that have already joined are not affected
         #[arg(long)]
@@ -37,6 +38,8 @@ Each call creates a new token that is valid for one host and 15 minutes. For oth
         /// Role of the new host; a manager runs a server
         #[arg(value_enum, default_value_t, hide_default_value = true)]
         role: Role,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Print the CA certificate, or rotate the CA (same as `remuda ca cert` and `remuda ca rotate`)
     #[command(after_help = "Examples:
@@ -66,10 +69,11 @@ pub enum Role {
 /// The words are checked before a server is looked for.
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     match command {
-        Command::JoinToken { quiet, rotate, role } => {
+        Command::JoinToken { quiet, rotate, role, result } => {
             let body = TokenCreate { uses: 1, ttl_s: TOKEN_TTL.as_secs(), rotate, server: role == Role::Manager };
             let created = token::request(&body, &Client::new(connection.connection()?)?).await?;
             match quiet {
+                _ if result.is_json() => result.json(&created)?,
                 true => outln!("{}", created.token)?,
                 false => token::show_line(&created)?,
             }

@@ -58,7 +58,7 @@ pub async fn show(
     }
     let current: Vec<Container> = tasks.iter().filter_map(|task| task.container.cloned()).collect();
     if output.output != Format::Table {
-        return ps::show(&current, output);
+        return ps::show(&current, output.into());
     }
     print(&tasks, Format::Table)?;
     ps::last_words(&current).iter().for_each(|line| errln!("{line}"));

@@ -7,6 +7,7 @@ use reqwest::Method;
 
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
@@ -58,6 +59,8 @@ pub struct Args {
     /// Service, as STACK_SERVICE or STACK/SERVICE (prefixes are not accepted)
     #[arg(value_name = "SERVICE")]
     service: String,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
@@ -89,6 +92,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
         applied.changes.extend(restarted.changes);
     }
     match applied.changes.as_slice() {
+        _ if args.result.is_json() => args.result.json(&applied)?,
         [] => out("no changes\n")?,
         changes => out(&changes.iter().map(|change| format!("{change}\n")).collect::<String>())?,
     }

@@ -8,9 +8,10 @@ use remuda_api::scaling::{JobRun, RunState, ScalingDetails};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal, name};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{OutputArgs, print};
+use crate::output::listing::ListingArgs;
 use crate::output::scaling::ScheduledJob;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -26,14 +27,14 @@ To schedule a service, add `x-remuda: {schedule: \"30 3 * * *\"}` to it. `remuda
 pub enum Command {
     /// List scheduled jobs
     #[command(alias = "list", after_help = "Examples:\n  remuda cron ls\n  remuda cron ls -o json")]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// List the runs of a scheduled job
     #[command(after_help = "Examples:\n  remuda cron history shop/backup")]
     History {
         /// The job (STACK/SERVICE)
         name: String,
         #[command(flatten)]
-        output: OutputArgs,
+        output: ListingArgs,
     },
     /// Run a scheduled job now
     #[command(after_help = "Examples:\n  remuda cron run shop/backup\n  remuda cron run shop/backup -d")]
@@ -43,6 +44,8 @@ pub enum Command {
         /// Do not wait for the run to end
         #[arg(short, long)]
         detach: bool,
+        #[command(flatten)]
+        result: ResultArgs,
     },
 }
 
@@ -51,7 +54,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Ls(output) => {
             let jobs: Vec<ScheduledJob> = services.into_iter().filter_map(ScheduledJob::of).collect();
-            print(&jobs, output.output)?;
+            output.print(&jobs)?;
         }
         Command::History { name, output } => {
             let (stack, service) = name::service_named(&services, &name)?;
@@ -59,16 +62,17 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             if found.and_then(ScheduledJob::of).is_none() {
                 return Err(Failure::new(format!("{stack}/{service} has no schedule")));
             }
-            print(&runs(client, &stack, &service).await?, output.output)?;
+            output.print(&runs(client, &stack, &service).await?)?;
         }
-        Command::Run { name, detach } => {
+        Command::Run { name, detach, result } => {
             let (stack, service) = name::service_named(&services, &name)?;
             name::Meant::workload(&name, &format!("{stack}/{service}")).confirm(client, true).await?;
             let sent = client.send::<JobRun>(Method::POST, &["services", &stack, &service, "run"], &()).await;
             let run = sent.map_err(Refusal::into_failure)?;
             errln!("{stack}/{service}: run {} is {}", run.number, run.state.name());
-            if !detach {
-                wait(client, &stack, &service, run.number).await?;
+            match detach {
+                true => result.json(&run)?,
+                false => wait(client, &stack, &service, run.number, result).await?,
             }
         }
     }
@@ -79,13 +83,16 @@ async fn runs(client: &Client, stack: &str, service: &str) -> Result<Vec<JobRun>
     Ok(client.get::<ScalingDetails>(&["services", stack, service, "scaling"]).await?.runs)
 }
 
-async fn wait(client: &Client, stack: &str, service: &str, number: u64) -> Result<(), Failure> {
+async fn wait(client: &Client, stack: &str, service: &str, number: u64, result: ResultArgs) -> Result<(), Failure> {
     let name = format!("{stack}/{service}: run {number}");
     loop {
         tokio::time::sleep(POLL).await;
         let Some(run) = runs(client, stack, service).await?.into_iter().find(|run| run.number == number) else {
             return Err(Failure::new(format!("{name} is no longer in the history")).advice("see `remuda events`"));
         };
+        if run.state.has_ended() {
+            result.json(&run)?;
+        }
         if run.state == RunState::Succeeded {
             errln!("{name} succeeded");
             return Ok(());

@@ -1,10 +1,17 @@
-//! `remuda down STACK`: removed, and followed until nothing is left.
+//! `remuda down`: removes a stack and waits until its containers are gone.
+
+use std::path::PathBuf;
+
+use remuda_api::resource::Stack;
 
 use super::impact;
+use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
 use crate::command::observe::ps::stack_named;
+use crate::command::project;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
+use crate::compose_file::FileArgs;
 use crate::follow::Follow;
 use crate::follow::converge::{Aim, Goal};
 use crate::follow::progress::{Scope, Want};
@@ -12,17 +19,42 @@ use crate::output::confirm::Confirm;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Stack to remove (prefixes are not accepted)
-    pub stack: String,
+    /// Stack to remove (prefixes are not accepted) [default: the one that `remuda up` deploys from this directory,
+    /// which needs a confirmation or --yes]
+    pub stack: Option<String>,
+    /// Same as STACK
+    #[arg(short = 's', long, alias = "stack", value_name = "STACK")]
+    project_name: Option<String>,
+    /// Compose file or directory that gives the stack its name
+    #[arg(short, long = "file", value_name = "FILE", conflicts_with = "stack")]
+    files: Vec<PathBuf>,
     #[command(flatten)]
     pub follow: Follow,
     #[command(flatten)]
     pub confirm: Confirm,
 }
 
-pub async fn run(args: Args, client: &Client) -> Outcome {
-    announce(std::slice::from_ref(&args.stack), &[], args.confirm, client).await?;
-    remove(&args.stack, args.follow, client).await
+pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
+    let (stack, is_named) = match (args.stack, args.project_name) {
+        (Some(_), Some(_)) => return Err(Failure::usage("the stack is named twice")),
+        (Some(stack), None) | (None, Some(stack)) => (stack, true),
+        (None, None) => (project::stack(&FileArgs { files: args.files, ..FileArgs::default() })?, false),
+    };
+    let client = &Client::new(connection.connection()?)?;
+    match is_named {
+        true => announce(std::slice::from_ref(&stack), &[], args.confirm, client).await?,
+        false => confirm_inferred(&stack, args.confirm, client).await?,
+    }
+    remove(&stack, args.follow, client).await
+}
+
+/// The user did not type this name, so the removal needs a confirmation even in a script, and even if nothing runs.
+async fn confirm_inferred(stack: &str, confirm: Confirm, client: &Client) -> Result<(), Failure> {
+    client.get::<Stack>(&["stacks", stack]).await?;
+    let mut impact = impact::of_services(client, stack, |_| true).await?;
+    impact.lines.insert(0, format!("the Compose project is the stack {stack}"));
+    impact.is_destructive = true;
+    confirm.require(&impact, &format!("Remove {stack}?"))
 }
 
 /// Shows what removing these stacks and services stops and deletes, and asks once for all of them.

@@ -9,6 +9,7 @@ pub mod rebalance;
 pub mod rollout;
 pub mod run;
 pub mod scale;
+mod selection;
 pub mod source;
 pub mod start;
 mod undo_stack;

@@ -12,13 +12,14 @@ use reqwest::Method;
 use super::undo_stack;
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::converge::{Goal, converge};
 use crate::follow::requests::Counting;
 use crate::output::confirm::Confirm;
-use crate::output::listing::{Format, OutputArgs, json, out, outln, plain, print, word};
+use crate::output::listing::{Format, ListingArgs, OutputArgs, json, out, outln, plain, word};
 
 /// A change may replace many containers one after the other.
 const DEFAULT_TIMEOUT: &str = "10m";
@@ -48,10 +49,10 @@ be opened, or if the service is not healthy within --timeout.")]
         #[arg(value_name = "STACK/SERVICE")]
         service: String,
         /// Show the settings of this revision
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "N", conflicts_with = "quiet")]
         revision: Option<u32>,
         #[command(flatten)]
-        output: OutputArgs,
+        output: ListingArgs,
     },
     /// Show what changed between two revisions of a service
     #[command(after_help = "Examples:
@@ -89,6 +90,8 @@ The name of a stack with only one service means that service, unless you pass --
         /// Service name or unique prefix
         #[arg(value_name = "STACK/SERVICE")]
         service: String,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Resume a paused rolling update
     #[command(after_help = "Examples:
@@ -98,6 +101,8 @@ The name of a stack with only one service means that service, unless you pass --
         /// Service name or unique prefix
         #[arg(value_name = "STACK/SERVICE")]
         service: String,
+        #[command(flatten)]
+        result: ResultArgs,
     },
 }
 
@@ -144,7 +149,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let history = history(&service, client).await?;
             match revision {
                 Some(number) => history.show(number, output.output)?,
-                None => print(&history.revisions, output.output)?,
+                None => output.print(&history.revisions)?,
             }
             Ok(ExitCode::SUCCESS)
         }
@@ -153,8 +158,8 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             Ok(ExitCode::SUCCESS)
         }
         Command::Undo(args) => undo(&args, client).await,
-        Command::Pause { service } => turn(&service, &RolloutOrder::Pause, client).await,
-        Command::Resume { service } => turn(&service, &RolloutOrder::Resume, client).await,
+        Command::Pause { service, result } => turn(&service, &RolloutOrder::Pause, result, client).await,
+        Command::Resume { service, result } => turn(&service, &RolloutOrder::Resume, result, client).await,
     }
 }
 
@@ -206,10 +211,10 @@ async fn history(typed: &str, client: &Client) -> Result<History, Failure> {
 }
 
 /// `remuda service rollback`, which accepts neither a prefix nor a stack.
-pub async fn undo_exact(follow: Follow, detach: bool, client: &Client) -> Outcome {
+pub async fn undo_exact(follow: Follow, detach: bool, output: OutputArgs, client: &Client) -> Outcome {
     let Follow { service, timeout } = follow;
     let (stack, name) = name::exact_service(client, &service).await?;
-    let (confirm, output) = (Confirm::default(), OutputArgs { output: Format::Table });
+    let confirm = Confirm::default();
     let args = UndoArgs { service, timeout, to: None, detach, stack: false, plan: false, confirm, output };
     undo_service(&args, &stack, &name, client).await
 }
@@ -269,9 +274,12 @@ async fn undo_service(args: &UndoArgs, stack: &str, name: &str, client: &Client)
     }
 }
 
-async fn turn(service: &str, wanted: &RolloutOrder, client: &Client) -> Outcome {
+async fn turn(service: &str, wanted: &RolloutOrder, result: ResultArgs, client: &Client) -> Outcome {
     let (stack, name) = name::service_to_change(client, service).await?;
-    order(&stack, &name, wanted, client).await?;
+    match result.is_json() {
+        true => result.json(&send(&stack, &name, wanted, client).await?)?,
+        false => drop(order(&stack, &name, wanted, client).await?),
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -14,12 +14,13 @@ use serde_json::{Map, Value, json};
 use super::attach;
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity::duration_words;
 use crate::follow::Follow;
 use crate::follow::converge::Goal;
-use crate::output::listing::{out_raw, outln, plain};
+use crate::output::listing::{out_raw, plain};
 use crate::output::plan;
 
 pub const EXAMPLES: &str = "Examples:
@@ -52,10 +53,12 @@ pub struct Args {
     #[arg(long)]
     process: bool,
     /// Run once, print the output and remove the service
-    #[arg(long, conflicts_with = "detach")]
+    #[arg(long, conflicts_with_all = ["detach", "output"])]
     rm: bool,
     #[command(flatten)]
     follow: Follow,
+    #[command(flatten)]
+    result: ResultArgs,
     /// Image, optionally followed by a command that overrides the image's default
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_names = ["IMAGE", "CMD"])]
     words: Vec<String>,
@@ -91,7 +94,7 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         gone(stack, name, client).await?;
         return outcome;
     }
-    outln!("{stack}/{name}")?;
+    args.result.print(&applied, format!("{stack}/{name}"))?;
     let done = format!("{stack}/{name} is up");
     let goal = Goal::healthy(stack, name, applied.generation, args.follow.timeout, done);
     args.follow.until(&[goal], client).await

@@ -9,6 +9,7 @@ use reqwest::Method;
 use crate::client::connection::ConnectionArgs;
 use crate::client::name::{self, ServiceName};
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
@@ -21,6 +22,8 @@ pub struct Args {
     services: Vec<Wish>,
     #[command(flatten)]
     follow: Follow,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 /// As it was typed.
@@ -69,6 +72,7 @@ async fn scale(args: Args, is_exact: bool, connection: &ConnectionArgs) -> Outco
     for wish in &wishes {
         errln!("{}/{}: scaling to {}", wish.stack, wish.service, wish.replicas);
     }
+    args.result.json(&answer)?;
     let generation = answer.get("generation").and_then(serde_json::Value::as_u64).unwrap_or(0);
     let goals: Vec<Goal> = wishes.iter().map(|wish| goal(wish, generation, args.follow.timeout)).collect();
     args.follow.until(&goals, client).await

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use remuda_api::apply::StackApplied;
 use remuda_api::resource::{ServiceState, Volume};
 use reqwest::Method;
+use serde_json::json;
 
 use crate::client::name::{self, Known, Target};
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::Follow;
@@ -22,6 +24,8 @@ pub struct Args {
     names: Vec<String>,
     #[command(flatten)]
     follow: Follow,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 /// What is asked of a service.
@@ -79,7 +83,7 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
         warn_of_pruning(&chosen, &known, client).await;
     }
     let meant = chosen.len();
-    let (mut goals, mut failed) = (Vec::new(), Vec::new());
+    let (mut goals, mut failed, mut results) = (Vec::new(), Vec::new(), Vec::new());
     for target in chosen {
         let applied = match send(&target, ask, client).await {
             Ok(applied) => applied,
@@ -90,6 +94,7 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
         };
         let (stack, service) = service_of(&target, &known);
         match applied.changes.as_slice() {
+            changes if args.result.is_json() => results.push(json!({"name": target.name(), "changes": changes})),
             [] => outln!("{}: no changes", target.name())?,
             changes if matches!(target, Target::Container(_)) => outln!("{}", changes.join("\n"))?,
             changes => out(&changes.iter().map(|line| format!("{stack}/{line}\n")).collect::<String>())?,
@@ -98,6 +103,7 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
         let done = format!("{stack}/{service} {}", ask.done());
         goals.push(Goal::healthy(&stack, &service, generation, args.follow.timeout, done));
     }
+    args.result.json(&results)?;
     let outcome = args.follow.until(&goals, client).await;
     match all_of(failed, meant, ask) {
         Ok(()) => outcome,

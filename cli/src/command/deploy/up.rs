@@ -2,19 +2,20 @@
 
 use std::process::ExitCode;
 
-use remuda_api::apply::{ServiceChange, StackApplied, StackApply};
+use remuda_api::apply::{ChangeAction, ServiceChange, StackApplied, StackApply};
 use remuda_api::link::AnonymousVolume;
-use remuda_api::resource::{Problem, Service, Stack};
+use remuda_api::resource::{Problem, Service, ServiceState, Stack};
 use remuda_api::source::{SOURCE_MAX_BYTES, StackSource};
 use remuda_api::spec::StackSpec;
 use remuda_api::update::RolloutOrder;
+use remuda_compose::Build;
 use reqwest::Method;
 use serde::Serialize;
 
-use super::{impact, rollout, upgraded};
+use super::{impact, rollout, selection, upgraded};
 use crate::client::connection::ConnectionArgs;
-use crate::client::fault;
 use crate::client::{Client, Refusal};
+use crate::client::{fault, name};
 use crate::command::image;
 use crate::command::storage::registry;
 use crate::common::escape::errln;
@@ -25,7 +26,7 @@ use crate::follow::converge::{Aim, Goal, pursue};
 use crate::follow::progress::{Scope, Want};
 use crate::follow::requests::{Counted, Counting, Requests};
 use crate::output::compose_diff::Specs;
-use crate::output::confirm::Confirm;
+use crate::output::confirm::{Confirm, listed};
 use crate::output::listing::{Format, json, out};
 use crate::output::plan;
 
@@ -34,6 +35,9 @@ const SPEC_WITH_SOURCE_MAX_BYTES: usize = (4 << 20) - 2 * SOURCE_MAX_BYTES;
 
 #[derive(Default, clap::Args)]
 pub struct Args {
+    /// Deploy only these services and those that they depend on, and leave the others as they are
+    #[arg(value_name = "SERVICE", conflicts_with = "prune")]
+    pub services: Vec<String>,
     #[command(flatten)]
     pub files: FileArgs,
     #[command(flatten)]
@@ -104,8 +108,8 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
     if !is_change && (args.confirm_upgrade || args.rollback) {
         return answer(&args, &Client::new(connection.connection()?)?).await;
     }
-    let (spec, builds, files) = compose_file::load_whole(&args.files)?;
-    let spec = with_options(spec, &args);
+    let (spec, builds, files) = load(&mut args)?;
+    let recreated = take_recreated(&spec, &mut args)?;
     let client = Client::new(connection.connection()?)?;
     if args.prune && !args.plan {
         args.check_index = confirm_prune(&client, &spec, &args).await?;
@@ -120,11 +124,17 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
         true => None,
         false => Some(Counting::begin(&client, &spec.name).await),
     };
-    let applied = apply(&client, &spec, files, &args).await?;
+    let mut applied = apply(&client, &spec, files, &args).await?;
+    if !args.services.is_empty() {
+        // The services that were not selected are not missing from the file.
+        applied.surplus.clear();
+    }
     if args.plan {
         return plan::show(&applied, &specs(&client, spec, &applied).await?, args.prune, args.output);
     }
+    let restarted = recreate(&client, &spec, &recreated, &mut applied).await;
     show(&applied, &args)?;
+    restarted?;
     let Some(counting) = counting else { return told(&applied, None, &args) };
     let goal = Goal {
         // Pruned services must be gone too, so the whole stack is followed then.
@@ -143,6 +153,64 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
     warn_of_image_volumes(&client, &spec, &applied).await;
     told(&applied, counted, &args)?;
     Ok(followed?.code())
+}
+
+/// The services to deploy, the images to build for them, and their files.
+fn load(args: &mut Args) -> Result<(StackSpec, Vec<Build>, Given), Failure> {
+    compose_file::enable_services(&mut args.files, &args.services);
+    let (mut spec, mut builds, files) = compose_file::load_whole(&args.files)?;
+    if !args.services.is_empty() {
+        spec = selection::select(spec, &args.services).map_err(|failure| match args.pull {
+            true => failure.details(["`-p` is --pull; to name the stack, use --project-name".to_owned()]),
+            false => failure,
+        })?;
+        builds.retain(|build| spec.services.contains_key(&build.service));
+        // The stored files must describe a deployment of the whole stack.
+        args.no_source = true;
+    }
+    Ok((with_options(spec, args), builds, files))
+}
+
+/// The server forces new containers on every listed service, but dependencies must keep theirs. If `spec` has any, this
+/// turns `--force-recreate` off and returns the services to restart instead.
+fn take_recreated(spec: &StackSpec, args: &mut Args) -> Result<Vec<String>, Failure> {
+    let is_dependency = |name: &&String| !args.services.is_empty() && !args.services.contains(name);
+    let dependencies: Vec<String> = spec.services.keys().filter(is_dependency).cloned().collect();
+    if dependencies.is_empty() || !(args.force_recreate || args.force_upgrade) {
+        return Ok(Vec::new());
+    }
+    if args.force_upgrade || args.upgrade || args.plan {
+        let message = format!("with --plan or an upgrade, new containers are also forced on {}", listed(&dependencies));
+        return Err(Failure::usage(message).advice("name these services too, or use --force-recreate alone"));
+    }
+    args.force_recreate = false;
+    Ok(args.services.clone())
+}
+
+/// Replaces the containers of those of `names` that the deployment did not replace, and adds that to `applied`.
+async fn recreate(
+    client: &Client,
+    spec: &StackSpec,
+    names: &[String],
+    applied: &mut StackApplied,
+) -> Result<(), Failure> {
+    for change in applied.services.iter_mut().filter(|change| names.contains(&change.service)) {
+        let name = change.service.as_str();
+        let runs =
+            spec.services.get(name).is_some_and(|service| service.has_containers() && service.schedule.is_none());
+        if !runs || change.replaces_containers || change.action == ChangeAction::Created {
+            continue;
+        }
+        if client.get::<Service>(&["services", &spec.name, name]).await?.state == ServiceState::Inactive {
+            continue;
+        }
+        let (path, empty) = (["services", &spec.name, name, "restart"], serde_json::Map::new());
+        let restarted: StackApplied = client.send(Method::POST, &path, &empty).await.map_err(Refusal::into_failure)?;
+        applied.generation = restarted.generation;
+        applied.changes.extend(restarted.changes);
+        (change.action, change.replaces_containers) = (ChangeAction::Changed, true);
+    }
+    Ok(())
 }
 
 /// An image's `VOLUME` is only known once a host has created a container from it.
@@ -264,7 +332,13 @@ fn changed(problem: &Problem, now: &StackApplied, specs: &Specs) -> Failure {
 /// `-c` and `-r`: the word that upgraded services of the stack wait for.
 async fn answer(args: &Args, client: &Client) -> Outcome {
     let stack = compose_file::name(&args.files)?;
-    let services: Vec<Service> = client.get(&["services"]).await?;
+    let mut services: Vec<Service> = client.get(&["services"]).await?;
+    services.retain(|service| service.stack == stack);
+    let known: Vec<String> = services.iter().map(|service| service.name.clone()).collect();
+    if let Some(unknown) = args.services.iter().find(|typed| !known.contains(typed)) {
+        return Err(name::unknown("service", unknown, known, "remuda services"));
+    }
+    services.retain(|service| args.services.is_empty() || args.services.contains(&service.name));
     let asked = if args.confirm_upgrade { upgraded::to_confirm } else { upgraded::to_take_back };
     let mut goals = Vec::new();
     for service in asked(&services, &stack)? {

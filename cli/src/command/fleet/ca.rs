@@ -8,6 +8,7 @@ use remuda_api::rotation::{CaPhase, CaStatus, EtcdPhase, GossipPhase, Rotate, Se
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::{self, errln};
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
@@ -45,7 +46,7 @@ progress, the command follows it.")]
     /// Print the CA certificates that clients should trust, in PEM format
     #[command(after_help = "Examples:
   remuda ca cert > new-ca.pem && mv new-ca.pem ca.pem")]
-    Cert,
+    Cert(ResultArgs),
 }
 
 #[derive(clap::Args)]
@@ -98,12 +99,14 @@ pub struct SwarmArgs {
     rotate: bool,
     #[command(flatten)]
     wait: WaitArgs,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Status(args) => show(&get(client).await?, args.output)?,
-        Command::Cert => out(&get(client).await?.trusted_pem)?,
+        Command::Cert(result) => show_certificates(&get(client).await?, result)?,
         Command::Rotate(args) => show(&rotate(args.request(), &args.wait, client).await?, args.output.output)?,
     }
     Ok(ExitCode::SUCCESS)
@@ -115,8 +118,12 @@ pub async fn swarm(args: SwarmArgs, client: &Client) -> Outcome {
         return Err(Failure::usage("--detach requires --rotate"));
     }
     let status = if args.rotate { rotate(Rotate::default(), &args.wait, client).await? } else { get(client).await? };
-    out(&status.trusted_pem)?;
+    show_certificates(&status, args.result)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn show_certificates(status: &CaStatus, result: ResultArgs) -> Result<(), Failure> {
+    if result.is_json() { result.json(status) } else { out(&status.trusted_pem) }
 }
 
 async fn get(client: &Client) -> Result<CaStatus, Failure> {

@@ -8,6 +8,7 @@ use reqwest::Method;
 
 use super::host::{host_named, host_to_change};
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{EXIT_USAGE, Failure, Outcome};
 use crate::common::quantity;
@@ -17,7 +18,7 @@ use crate::follow::evacuation::Evacuation;
 use crate::follow::progress::containers;
 use crate::output::confirm::{Confirm, Impact};
 use crate::output::drain_plan;
-use crate::output::listing::{Format, outln, word};
+use crate::output::listing::{Format, word};
 
 /// Replacements may take a minute each to serve, connections and programs as long as they are given to end.
 const DRAIN_TIMEOUT: &str = "5m";
@@ -67,6 +68,8 @@ impl DrainArgs {
 pub struct NameArgs {
     /// Name or unique prefix
     name: String,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 /// Gives every container away and follows until none is left.
@@ -165,16 +168,15 @@ async fn confirm_alive(name: &str, client: &Client) -> Result<(), Failure> {
 /// Nothing new is placed there; what runs goes on.
 pub async fn pause(args: NameArgs, client: &Client) -> Outcome {
     let host = set(&args.name, Availability::Pause, client).await?;
-    outln!("{}: paused; existing containers keep running, and no new ones are scheduled on it", host.name)?;
+    let effect = "existing containers keep running, and no new ones are scheduled on it";
+    args.result.print(&host, format!("{}: paused; {effect}", host.name))?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub async fn activate(args: NameArgs, client: &Client) -> Outcome {
     let host = set(&args.name, Availability::Active, client).await?;
-    outln!(
-        "{}: active; new containers can be scheduled on it (run `remuda rebalance` to move existing ones)",
-        host.name
-    )?;
+    let effect = "new containers can be scheduled on it (run `remuda rebalance` to move existing ones)";
+    args.result.print(&host, format!("{}: active; {effect}", host.name))?;
     Ok(ExitCode::SUCCESS)
 }
 

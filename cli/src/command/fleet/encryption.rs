@@ -8,9 +8,9 @@ use remuda_api::encryption::{ENABLE_COMMAND, Encryption, EncryptionStatus, Phase
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{json, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda env set encryption=wireguard      encrypt all traffic between hosts
@@ -32,9 +32,8 @@ pub enum Command {
 
 The exit code is 1 if a host cannot encrypt or two hosts have no encrypted path.")]
     Status {
-        /// Output format
-        #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
-        output: Format,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Replace the WireGuard keys of all hosts without losing packets
     #[command(after_help = "Examples:
@@ -44,34 +43,30 @@ The exit code is 1 if a host cannot encrypt or two hosts have no encrypted path.
         /// Return at once instead of waiting for the rotation to complete
         #[arg(short, long)]
         detach: bool,
+        #[command(flatten)]
+        result: ResultArgs,
     },
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Format {
-    #[default]
-    Text,
-    Json,
 }
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Status { output } => {
+        Command::Status { result } => {
             let status: EncryptionStatus = client.get(&["encryption"]).await?;
-            match output {
-                Format::Json => crate::output::listing::out(&json(&status)?)?,
-                Format::Text => lines(&status).iter().try_for_each(|line| outln!("{line}"))?,
-            }
+            result.json(&status)?;
+            lines(&status).iter().try_for_each(|line| result.line(line))?;
             let is_sound = faults(&status).next().is_none();
             return Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
-        Command::Rotate { detach } => {
+        Command::Rotate { detach, result } => {
             let started = client.send::<EncryptionStatus>(Method::POST, &["encryption", "rotate"], &()).await;
             let started = started.map_err(Refusal::into_failure)?;
             if detach {
                 errln!("{}", summary(&started));
             } else {
                 wait(client, Encryption::Wireguard).await?;
+            }
+            if result.is_json() {
+                result.json(&client.get::<EncryptionStatus>(&["encryption"]).await?)?;
             }
         }
     }

@@ -12,7 +12,7 @@ use reqwest::Method;
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{OutputArgs, json, out, outln, print};
+use crate::output::listing::{ListingArgs, OutputArgs, json, out, outln, print};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -41,7 +41,7 @@ pub enum Command {
   remuda env ls
   remuda env ls -o json | jq -r '.[].name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove an environment, including its keys and secrets; it must have no hosts or stacks
     #[command(
         visible_alias = "remove",
@@ -98,6 +98,9 @@ Settings:
         /// Settings to change
         #[arg(required = true, value_name = "KEY=VALUE")]
         settings: Vec<String>,
+        /// Output format
+        #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
+        output: Format,
     },
 }
 
@@ -117,16 +120,16 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             print::<Environment>(&[made.map_err(Refusal::into_failure)?], output.output)?;
             errln!("To add a host, run: remuda token create --environment {}", wish.name);
         }
-        Command::Ls(output) => print(&client.get::<Vec<Environment>>(&["environments"]).await?, output.output)?,
+        Command::Ls(output) => output.print(&client.get::<Vec<Environment>>(&["environments"]).await?)?,
         Command::Rm { name } => {
             client.delete(&["environments", &name]).await.map_err(Refusal::into_failure)?;
             outln!("{name}: removed")?;
         }
         Command::Get { output } => show(&client.get(&["environment"]).await?, output)?,
-        Command::Set { settings } => {
+        Command::Set { settings, output } => {
             let change = change(&settings)?;
             let answer = client.send(Method::PATCH, &["environment"], &change).await;
-            show(&answer.map_err(Refusal::into_failure)?, Format::Line)?;
+            show(&answer.map_err(Refusal::into_failure)?, output)?;
             if change.routing == Some(remuda_api::tunnel::native::Routing::Native) {
                 errln!("Hosts now probe each other. See the result with `remuda hosts -o wide` or `remuda doctor`.");
             }

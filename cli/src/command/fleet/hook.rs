@@ -8,7 +8,7 @@ use reqwest::Method;
 use crate::client::{Client, Refusal, name};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{Format, OutputArgs, json, out, outln, print};
+use crate::output::listing::{Format, ListingArgs, OutputArgs, json, out, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda hook create web-push shop/web > hook.url
@@ -30,7 +30,7 @@ pub enum Command {
         after_help = "Examples:
   remuda hook ls"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove a deploy hook, with immediate effect
     #[command(
         visible_alias = "remove",
@@ -69,7 +69,7 @@ pub struct CreateArgs {
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Create(args) => create(args, client).await?,
-        Command::Ls(output) => print(&client.get::<Vec<Hook>>(&["hooks"]).await?, output.output)?,
+        Command::Ls(output) => output.print(&client.get::<Vec<Hook>>(&["hooks"]).await?)?,
         Command::Rm { name } => {
             client.delete(&["hooks", &name]).await.map_err(Refusal::into_failure)?;
             outln!("{name}: removed")?;

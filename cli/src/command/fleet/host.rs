@@ -12,12 +12,13 @@ use super::drain::{self, DrainArgs, NameArgs};
 use crate::client::connection::ConnectionArgs;
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::progress::containers;
 use crate::output::confirm::listed;
-use crate::output::listing::{Format, OutputArgs, first_line, json, out, outln, print, word};
+use crate::output::listing::{Format, ListingArgs, first_line, json, out, outln, word};
 use crate::output::problems::Problems;
 use crate::output::swarm_rows::NodeRow;
 
@@ -27,7 +28,7 @@ const CONDITIONS_SHOWN: usize = 3;
 #[derive(clap::Args)]
 pub struct ListArgs {
     #[command(flatten)]
-    output: OutputArgs,
+    output: ListingArgs,
 }
 
 #[derive(clap::Subcommand)]
@@ -94,7 +95,7 @@ any name. Anonymous volumes stay too, but are not used again. Move the data firs
         #[arg(long)]
         dead: bool,
         /// Do not prompt for confirmation
-        #[arg(short, long, conflicts_with = "dead")]
+        #[arg(short, long, visible_short_alias = 'y', visible_alias = "yes", conflicts_with = "dead")]
         force: bool,
     },
     /// Set or remove host labels
@@ -110,6 +111,8 @@ To restrict a service to hosts with a label, add a constraint to its Compose fil
         /// KEY=VALUE sets a label, KEY- removes it
         #[arg(required = true, value_name = "KEY=VALUE|KEY-")]
         labels: Vec<String>,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Return the tunnels to IPv4 and the full MTU, after the network between the hosts has been repaired
     #[command(name = "reset-tunnels", alias = "reset-mtu")]
@@ -136,10 +139,10 @@ pub async fn list(args: ListArgs, as_swarm: bool, client: &Client) -> Outcome {
 }
 
 /// Prints the hosts, followed by notes on those that need attention.
-pub fn show(hosts: &[Host], output: OutputArgs, as_swarm: bool) -> Outcome {
+pub fn show(hosts: &[Host], output: ListingArgs, as_swarm: bool) -> Outcome {
     match as_swarm && output.output == Format::Table {
-        true => print(&hosts.iter().map(NodeRow).collect::<Vec<_>>(), output.output)?,
-        false => print(hosts, output.output)?,
+        true => output.print(&hosts.iter().map(NodeRow).collect::<Vec<_>>())?,
+        false => output.print(hosts)?,
     }
     if output.output == Format::Table {
         alarms(hosts).iter().for_each(|line| errln!("{line}"));
@@ -203,9 +206,9 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
             outln!("the tunnels try IPv4 and the full MTU again")?;
             Ok(ExitCode::SUCCESS)
         }
-        Command::Label { name, labels } => {
+        Command::Label { name, labels, result } => {
             let changes = label_changes(&labels)?;
-            label(&name, changes, &client()?).await
+            label(&name, changes, result, &client()?).await
         }
     }
 }
@@ -261,13 +264,13 @@ pub async fn inspect(typed: &str, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn label(typed: &str, labels: BTreeMap<String, Option<String>>, client: &Client) -> Outcome {
+async fn label(typed: &str, labels: BTreeMap<String, Option<String>>, result: ResultArgs, client: &Client) -> Outcome {
     let name = host_to_change(client, typed, true).await?;
     let patch = HostPatch { labels, ..HostPatch::default() };
     let host: Host = client.send(Method::PATCH, &["hosts", &name], &patch).await.map_err(Refusal::into_failure)?;
     let labels: Vec<String> = host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let labels = if labels.is_empty() { "no labels".to_owned() } else { labels.join(" ") };
-    outln!("{name}: {labels}")?;
+    result.print(&host, format!("{name}: {labels}"))?;
     Ok(ExitCode::SUCCESS)
 }
 

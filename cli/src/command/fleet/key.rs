@@ -12,7 +12,7 @@ use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::Outcome;
 use crate::common::quantity;
-use crate::output::listing::{OutputArgs, json, out, outln, print};
+use crate::output::listing::{ListingArgs, json, out, outln};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -38,7 +38,7 @@ Without --role, --stack or --no-host-access, the key is an owner, and in the def
   remuda key ls
   remuda key ls -o json | jq -r '.[] | select(.host_access) | .name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Revoke an API key, with immediate effect
     #[command(
         visible_alias = "remove",
@@ -124,9 +124,9 @@ pub(super) async fn note_creator(client: &Client) {
     }
 }
 
-async fn list(output: OutputArgs, client: &Client) -> Outcome {
+async fn list(output: ListingArgs, client: &Client) -> Outcome {
     let keys: Vec<ApiKey> = client.get(&["keys"]).await?;
-    print(&keys, output.output)?;
+    output.print(&keys)?;
     Ok(ExitCode::SUCCESS)
 }
 

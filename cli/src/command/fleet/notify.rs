@@ -7,9 +7,10 @@ use remuda_api::notify::{Format, Notifier, NotifierSet};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Outcome};
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda notify add ops https://chat.example/hooks/1f9c --format slack
@@ -38,15 +39,19 @@ A critical problem is sent when it has lasted for 10 seconds, and a warning afte
         /// Leave out warnings
         #[arg(long)]
         critical_only: bool,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// List notifiers and their last errors, without their URLs
     #[command(visible_alias = "list", after_help = "Examples:\n  remuda notify ls")]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Send a test message
     #[command(after_help = "Examples:\n  remuda notify test ops")]
     Test {
         /// Full name
         name: String,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Remove a notifier
     #[command(visible_alias = "remove", after_help = "Examples:\n  remuda notify rm ops")]
@@ -58,7 +63,7 @@ A critical problem is sent when it has lasted for 10 seconds, and a warning afte
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Add { name, mut url, format, critical_only } => {
+        Command::Add { name, mut url, format, critical_only, result } => {
             if url == "-" {
                 url.clear();
                 std::io::stdin().take(INPUT_MAX_BYTES).read_to_string(&mut url).cannot("read the URL")?;
@@ -67,14 +72,14 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let body = NotifierSet { url: url.trim().to_owned(), format, critical_only };
             let added: Notifier =
                 client.send(Method::PUT, &["notifiers", &name], &body).await.map_err(Refusal::into_failure)?;
-            outln!("{name}: sends to {}", added.origin)?;
+            result.print(&added, format!("{name}: sends to {}", added.origin))?;
             errln!("Check it with `remuda notify test {name}`.");
         }
-        Command::Ls(output) => print(&client.get::<Vec<Notifier>>(&["notifiers"]).await?, output.output)?,
-        Command::Test { name } => {
+        Command::Ls(output) => output.print(&client.get::<Vec<Notifier>>(&["notifiers"]).await?)?,
+        Command::Test { name, result } => {
             let path = ["notifiers", &name, "test"];
             let tested: Notifier = client.send(Method::POST, &path, &()).await.map_err(Refusal::into_failure)?;
-            outln!("{name}: {} accepted the test message", tested.origin)?;
+            result.print(&tested, format!("{name}: {} accepted the test message", tested.origin))?;
         }
         Command::Rm { name } => {
             client.delete(&["notifiers", &name]).await.map_err(Refusal::into_failure)?;

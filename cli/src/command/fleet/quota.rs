@@ -9,7 +9,7 @@ use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, OutputArgs, outln, print};
 
 pub const EXAMPLES: &str = "Examples:
   remuda quota set --cpus 16 --memory 64G                    limit the whole environment
@@ -31,7 +31,7 @@ pub enum Command {
   remuda quota ls
   remuda quota ls -o json | jq '.[0].used'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove all limits of the environment or of a stack
     #[command(
         visible_alias = "remove",
@@ -90,7 +90,7 @@ fn count(text: &str) -> Result<Limit, String> {
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Set(args) => set(args, client).await?,
-        Command::Ls(output) => print(&client.get::<Vec<Quota>>(&["quotas"]).await?, output.output)?,
+        Command::Ls(output) => output.print(&client.get::<Vec<Quota>>(&["quotas"]).await?)?,
         Command::Rm { stack } => {
             let name = stack.as_ref().map_or_else(|| "the environment".to_owned(), |stack| format!("stack {stack}"));
             if current(&stack, client).await? == QuotaLimits::default() {

@@ -8,7 +8,7 @@ use reqwest::Method;
 use crate::client::{Client, Refusal};
 use crate::common::failure::{Failure, Outcome};
 use crate::output::confirm::{Confirm, Impact};
-use crate::output::listing::{Format, OutputArgs, json, or_dash, out, outln, print};
+use crate::output::listing::{Format, ListingArgs, OutputArgs, json, or_dash, out, outln, print};
 
 pub const EXAMPLES: &str = "Examples:
   remuda resync status         show the awaited hosts and what is newer than the backup
@@ -32,7 +32,7 @@ pub enum Command {
   remuda resync ls
   remuda resync ls -o json | jq -r '.[] | select(.is_extra) | .name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Keep containers that are newer than the backup, and take them off the list
     #[command(after_help = "Examples:
   remuda resync keep --all
@@ -97,7 +97,7 @@ pub struct Selection {
 pub async fn run(command: Command, client: &Client) -> Outcome {
     let (action, names, all) = match command {
         Command::Status(args) => return status(&get(client).await?, args.output).map(|()| ExitCode::SUCCESS),
-        Command::Ls(args) => return print(&get(client).await?.containers, args.output).map(|()| ExitCode::SUCCESS),
+        Command::Ls(args) => return args.print(&get(client).await?.containers).map(|()| ExitCode::SUCCESS),
         Command::Keep(Selection { all, names }) => (ResyncAction::Keep, names, all),
         Command::Remove { selection: Selection { all, names }, confirm } => {
             let listed = get(client).await?.containers;

@@ -11,7 +11,7 @@ use super::host::exact_host;
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 use crate::output::servers::warning;
 
 pub const EXAMPLES: &str = "Examples:
@@ -33,7 +33,7 @@ pub struct Args {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    output: OutputArgs,
+    output: ListingArgs,
 }
 
 #[derive(clap::Subcommand)]
@@ -45,7 +45,7 @@ enum Command {
   remuda servers ls
   remuda servers ls -o json"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove a server, whether it is running or lost; its host stays in the fleet
     #[command(
         visible_alias = "remove",
@@ -64,7 +64,8 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     match args.command.unwrap_or(Command::Ls(args.output)) {
         Command::Ls(output) => {
             let servers = list(client).await?;
-            print(&servers, output.output)?;
+            let output = if args.output.quiet { args.output } else { output };
+            output.print(&servers)?;
             warn_about_count(&servers);
         }
         Command::Rm { name } => {

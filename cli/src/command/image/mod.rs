@@ -12,8 +12,9 @@ use remuda_api::image::Image;
 pub use self::build::{DeployArgs, Resolve, build_for};
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::failure::Outcome;
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -28,6 +29,8 @@ pushed image instead of a registry, and hosts download it from the server when t
         /// Image, as NAME or NAME:TAG
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// List pushed images
     #[command(
@@ -36,7 +39,7 @@ pushed image instead of a registry, and hosts download it from the server when t
   remuda image ls
   remuda image ls -o json | jq -r '.[].name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove pushed images from the server
     #[command(
         visible_alias = "remove",
@@ -55,12 +58,19 @@ Running services are not affected: the server keeps the content until no kept re
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     let client = Client::new(connection.connection()?)?;
     match command {
-        Command::Push { names } => {
-            for name in names {
-                outln!("{}", push::push(&client, &name).await?)?;
+        Command::Push { names, result } => {
+            for name in &names {
+                result.line(push::push(&client, name).await?)?;
+            }
+            if result.is_json() {
+                let mut images: Vec<Image> = client.get(&["images"]).await?;
+                images.retain(|image| {
+                    names.iter().any(|name| push::checked_name(name).is_ok_and(|name| name == image.name))
+                });
+                result.json(&images)?;
             }
         }
-        Command::Ls(output) => print(&client.get::<Vec<Image>>(&["images"]).await?, output.output)?,
+        Command::Ls(output) => output.print(&client.get::<Vec<Image>>(&["images"]).await?)?,
         Command::Rm { names } => {
             for name in names {
                 client.delete(&["images", &push::checked_name(&name)?]).await.map_err(Refusal::into_failure)?;

@@ -10,9 +10,10 @@ use remuda_api::ingress::{Certificate, CertificateImport, CertificateUpload, Imp
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
-use crate::output::listing::{OutputArgs, or_dash, outln, print};
+use crate::output::listing::{ListingArgs, OutputArgs, or_dash, outln, print};
 
 pub const EXAMPLES: &str = "Examples:
   remuda cert add shop --cert fullchain.pem --key privkey.pem
@@ -34,6 +35,8 @@ The ingress serves it at once for the host names that it lists. The server store
         /// The unencrypted private key, in PEM format
         #[arg(long = "key", value_name = "FILE")]
         private_key: PathBuf,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Give the API and the web UI a certificate that browsers trust
     #[command(after_help = "Examples:
@@ -83,7 +86,7 @@ If one certificate is invalid, none is stored.")]
   remuda cert ls
   remuda cert ls -o json | jq -r '.[] | select(.state != \"valid\") | .name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove a certificate
     #[command(
         visible_alias = "remove",
@@ -99,11 +102,12 @@ If one certificate is invalid, none is stored.")]
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Add { name, cert, private_key } => {
+        Command::Add { name, cert, private_key, result } => {
             let upload = read_upload(&cert, &private_key)?;
             let stored = client.send(Method::PUT, &["certificates", &name], &upload).await;
             let stored: Certificate = stored.map_err(Refusal::into_failure)?;
-            outln!("{name}: stored for {}, valid until {}", stored.hosts.join(", "), or_dash(&stored.expires))?;
+            let (hosts, expires) = (stored.hosts.join(", "), or_dash(&stored.expires));
+            result.print(&stored, format!("{name}: stored for {hosts}, valid until {expires}"))?;
         }
         Command::Server { name, cert, private_key, output, .. } => {
             let request = match cert.zip(private_key) {
@@ -130,7 +134,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let results: Vec<ImportedCertificate> = results.map_err(Refusal::into_failure)?;
             print(&results, output.output)?;
         }
-        Command::Ls(output) => print(&client.get::<Vec<Certificate>>(&["certificates"]).await?, output.output)?,
+        Command::Ls(output) => output.print(&client.get::<Vec<Certificate>>(&["certificates"]).await?)?,
         Command::Rm { name } => {
             client.delete(&["certificates", &name]).await.map_err(Refusal::into_failure)?;
             outln!("{name}: removed")?;

@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use remuda_api::ingress::{IngressStatus, RouteTrace};
 
 use crate::client::{Client, Refusal};
+use crate::command::observe::services::stack_filter;
 use crate::common::escape::errln;
 use crate::common::failure::Outcome;
-use crate::output::listing::{Format, OutputArgs, json, out, outln, print};
+use crate::output::listing::{Format, ListingArgs, json, out, outln};
 
 pub const EXAMPLES: &str = "Examples:
   remuda routes
@@ -19,16 +20,16 @@ pub struct Args {
     /// List only the routes of this stack
     stack: Option<String>,
     #[command(flatten)]
-    output: OutputArgs,
+    output: ListingArgs,
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let mut status: IngressStatus = client.get(&["ingress"]).await?;
-    if let Some(stack) = &args.stack {
+    if let Some(stack) = &stack_filter(args.stack, client).await? {
         client.get::<serde_json::Value>(&["stacks", stack]).await?;
         status.routes.retain(|route| route.service.split('/').next() == Some(stack));
     }
-    print(&status.routes, args.output.output)?;
+    args.output.print(&status.routes)?;
     warn(&status);
     if !status.enabled {
         errln!("warning: the ingress is off, so it serves no route: run `remuda ingress enable`");

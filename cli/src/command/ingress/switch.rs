@@ -10,6 +10,7 @@ use super::acme::{self, AcmeArgs};
 use super::options::{ConnectionArgs, TraefikArgs, pair};
 use super::{import, routes};
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
@@ -77,6 +78,8 @@ pub struct EnableArgs {
     traefik: TraefikArgs,
     #[command(flatten)]
     connections: ConnectionArgs,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 #[derive(clap::Args)]
@@ -115,14 +118,15 @@ async fn enable(args: &EnableArgs, current: IngressSettings, client: &Client) ->
     let status: IngressStatus =
         client.send(Method::PUT, &["ingress"], &request).await.map_err(Refusal::into_failure)?;
     let public: Vec<_> = status.routes.iter().filter(|route| route.error.is_none()).collect();
-    match (public.is_empty(), args.plan) {
-        (true, _) => outln!("No service has a route yet. Add one with `x-remuda: {{http: shop.example.com}}`.")?,
-        (false, true) => outln!("These routes would become public:")?,
-        (false, false) => outln!("These routes become public:")?,
-    }
+    let heading = match (public.is_empty(), args.plan) {
+        (true, _) => "No service has a route yet. Add one with `x-remuda: {http: shop.example.com}`.",
+        (false, true) => "These routes would become public:",
+        (false, false) => "These routes become public:",
+    };
+    args.result.print(&status, heading)?;
     for route in public {
         let steps = route.middlewares.iter().map(|kind| format!(", {kind}")).collect::<String>();
-        outln!("  {} ({}{steps}) -> {}", route.rule, route.listeners.join(" "), route.service)?;
+        args.result.line(format!("  {} ({}{steps}) -> {}", route.rule, route.listeners.join(" "), route.service))?;
     }
     routes::warn(&status);
     if args.plan {

@@ -8,8 +8,9 @@ use remuda_api::resource::{Address, AddressAdd};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{OutputArgs, outln, plain, print};
+use crate::output::listing::{ListingArgs, outln, plain};
 
 /// An election takes little more than a second.
 const ELECTION_LIMIT: Duration = Duration::from_secs(10);
@@ -33,6 +34,8 @@ See docs/guides/ingress/floating-addresses.md.")]
         /// Make one host answer ARP or neighbour discovery, and another take over if it fails
         #[arg(long)]
         announce: bool,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// List external addresses and the hosts that announce them
     #[command(
@@ -41,7 +44,7 @@ See docs/guides/ingress/floating-addresses.md.")]
   remuda address ls
   remuda address ls -o json | jq -r '.[].address'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove external addresses
     #[command(
         visible_alias = "remove",
@@ -57,21 +60,22 @@ See docs/guides/ingress/floating-addresses.md.")]
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Add { addresses, announce } => add(AddressAdd { addresses, announce }, client).await,
+        Command::Add { addresses, announce, result } => add(AddressAdd { addresses, announce }, result, client).await,
         Command::Ls(output) => list(output, client).await,
         Command::Rm { addresses } => remove(&addresses, client).await,
     }
 }
 
-async fn add(body: AddressAdd, client: &Client) -> Outcome {
+async fn add(body: AddressAdd, result: ResultArgs, client: &Client) -> Outcome {
     let added: Vec<Address> = client.send(Method::POST, &["addresses"], &body).await.map_err(Refusal::into_failure)?;
     for held in &added {
-        outln!("{}: added; every host now serves the published ports on this address", held.address)?;
+        result.line(format!("{}: added; every host now serves the published ports on this address", held.address))?;
     }
-    if body.announce { wait_for_holders(added, client).await } else { Ok(ExitCode::SUCCESS) }
+    result.json(&added)?;
+    if body.announce { wait_for_holders(added, result, client).await } else { Ok(ExitCode::SUCCESS) }
 }
 
-async fn wait_for_holders(mut waiting: Vec<Address>, client: &Client) -> Outcome {
+async fn wait_for_holders(mut waiting: Vec<Address>, result: ResultArgs, client: &Client) -> Outcome {
     let deadline = Instant::now() + ELECTION_LIMIT;
     while !waiting.is_empty() {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -82,7 +86,7 @@ async fn wait_for_holders(mut waiting: Vec<Address>, client: &Client) -> Outcome
             let (address, status) = (&one.address, one.announce.clone().unwrap_or_default());
             let note = status.message.map(|message| format!(" ({})", plain(&message))).unwrap_or_default();
             match status.host {
-                Some(host) => outln!("{address}: announced by {host}{note}")?,
+                Some(host) => result.line(format!("{address}: announced by {host}{note}"))?,
                 None if Instant::now() < deadline => waiting.push(one),
                 None => {
                     let advice =
@@ -102,9 +106,9 @@ pub(super) async fn holder_of(address: &str, client: &Client) -> Result<Option<S
     Ok(all.into_iter().find(|one| one.address.parse() == Ok(ip)).and_then(|one| one.announce?.host))
 }
 
-async fn list(output: OutputArgs, client: &Client) -> Outcome {
+async fn list(output: ListingArgs, client: &Client) -> Outcome {
     let addresses: Vec<Address> = client.get(&["addresses"]).await?;
-    print(&addresses, output.output)?;
+    output.print(&addresses)?;
     Ok(ExitCode::SUCCESS)
 }
 

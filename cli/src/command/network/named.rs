@@ -7,6 +7,7 @@ use reqwest::Method;
 
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal, name};
+use crate::command::result::ResultArgs;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
 use crate::output::docker::{ListOptions, help};
@@ -63,6 +64,7 @@ A network that a stack defines is removed with the last service that uses it."
 }
 
 #[derive(clap::Args)]
+#[command(mut_arg("output", |output| output.short(None)))]
 pub struct CreateArgs {
     /// Network driver; every network spans all hosts
     #[arg(short, long, value_name = "DRIVER", value_parser = ["overlay"])]
@@ -85,16 +87,18 @@ pub struct CreateArgs {
     opt: Vec<String>,
     /// Network name: letters, digits, `.`, `_` and `-`
     name: String,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     let client = || Client::new(connection.connection()?);
     match command {
         Command::Create(args) => {
-            let wanted = request(args)?;
+            let (result, wanted) = (args.result, request(args)?);
             let created: Network =
                 client()?.send(Method::POST, &["networks"], &wanted).await.map_err(Refusal::into_failure)?;
-            outln!("{}", created.name)?;
+            result.print(&created, &created.name)?;
         }
         Command::Ls(options) => {
             let mut networks: Vec<Network> = client()?.get(&["networks"]).await?;

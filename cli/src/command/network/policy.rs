@@ -13,7 +13,7 @@ use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
-use crate::output::listing::{OutputArgs, json, out, print};
+use crate::output::listing::{ListingArgs, OutputArgs, json, out, print};
 use crate::output::{policy, yaml};
 
 pub const EXAMPLES: &str = "Examples:
@@ -38,7 +38,7 @@ pub enum Command {
         /// Omit the rules of other stacks
         stack: Option<String>,
         #[command(flatten)]
-        output: OutputArgs,
+        output: ListingArgs,
     },
     /// List which services connected to which, and what was denied or audited
     #[command(after_help = "Examples:
@@ -147,7 +147,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(client: &Client, stack: Option<&str>, output: OutputArgs) -> Result<(), Failure> {
+async fn list(client: &Client, stack: Option<&str>, output: ListingArgs) -> Result<(), Failure> {
     let mut overview: PolicyOverview = client.get(&["policy"]).await?;
     if let Some(stack) = stack {
         client.get::<serde_json::Value>(&["stacks", stack]).await?;
@@ -155,7 +155,7 @@ async fn list(client: &Client, stack: Option<&str>, output: OutputArgs) -> Resul
         overview.rules.retain(|rule| rule.service.as_ref().is_none_or(|service| service.starts_with(&prefix)));
         overview.unisolated_stacks.retain(|other| other == stack);
     }
-    print(&overview.rules, output.output)?;
+    output.print(&overview.rules)?;
     policy::warn(&overview);
     Ok(())
 }

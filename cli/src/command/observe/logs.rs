@@ -10,6 +10,7 @@ use remuda_api::resource::Stack;
 
 use crate::client::name::{self, Known, Target};
 use crate::client::{Client, Refusal};
+use crate::command::project::ProjectArgs;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
 use crate::output::merged::Merged;
@@ -18,12 +19,16 @@ pub const EXAMPLES: &str = "Examples:
   remuda logs shop-web-1
   remuda logs -f --tail 20 shop/web      follow all containers of a service
   remuda logs -f shop                    follow a whole stack, including new containers
+  remuda logs web                        a service of the Compose project in this directory
   remuda logs --since 10m -t shop/web    show the last ten minutes, with timestamps";
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Container, service (STACK/SERVICE) or stack, by name or unique prefix
-    name: String,
+    /// Container, service (STACK/SERVICE) or stack, by name or unique prefix, or a service of the Compose project
+    /// [default: the project's stack]
+    name: Option<String>,
+    #[command(flatten)]
+    pub project: ProjectArgs,
     /// Follow the log output until the container, service or stack is removed
     #[arg(short, long)]
     follow: bool,
@@ -49,7 +54,9 @@ enum Whose {
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    let whose = whose(&args.name, client).await?;
+    let (stacks, known): (Vec<Stack>, Known) = tokio::try_join!(client.get(&["stacks"]), Known::ask(client))?;
+    let stacks: Vec<String> = stacks.into_iter().map(|stack| stack.name).collect();
+    let whose = args.project.resolve(args.name.as_deref(), &stacks, |typed| whose(typed, &stacks, &known))?;
     let path = match &whose {
         Whose::Container(name) => vec!["containers", name],
         Whose::Many(path, _) => path.iter().map(String::as_str).collect(),
@@ -79,9 +86,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
 }
 
 /// A stack of that very name wins, then what `exec` would take, then the only stack that begins so.
-async fn whose(typed: &str, client: &Client) -> Result<Whose, Failure> {
-    let (stacks, known): (Vec<Stack>, Known) = tokio::try_join!(client.get(&["stacks"]), Known::ask(client))?;
-    let stacks: Vec<String> = stacks.into_iter().map(|stack| stack.name).collect();
+fn whose(typed: &str, stacks: &[String], known: &Known) -> Result<Whose, Failure> {
     let width = |stack: &str, service: Option<&str>| {
         let own = known.containers.iter().filter(|c| c.stack == stack && service.is_none_or(|name| c.service == name));
         own.map(|container| container.name.len()).max().unwrap_or(0)
@@ -96,7 +101,7 @@ async fn whose(typed: &str, client: &Client) -> Result<Whose, Failure> {
             let width = width(&stack, Some(&service));
             Ok(Whose::Many(vec!["services".into(), stack, service], width))
         }
-        Err(failure) => name::one_of("stack", typed, &stacks, "remuda stacks").map(of_stack).map_err(|_| failure),
+        Err(failure) => name::one_of("stack", typed, stacks, "remuda stacks").map(of_stack).map_err(|_| failure),
     }
 }
 

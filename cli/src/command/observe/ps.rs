@@ -8,27 +8,33 @@ use remuda_api::resource::{Container, ContainerState, Service, Stack};
 use crate::client::name;
 use crate::client::{Client, Refusal};
 use crate::command::fleet::host::host_named;
+use crate::command::project::ProjectArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
-use crate::output::listing::{Format, OutputArgs, last_lines, print};
+use crate::output::listing::{Format, ListingArgs, last_lines};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Show only this stack or service, such as shop, shop/web or shop_web
+    /// Show only this stack or service, such as shop, shop/web, shop_web, or web in its Compose project
     #[arg(value_name = "STACK[/SERVICE]")]
     scope: Option<String>,
     /// Show only containers on this host (name, ID or unique prefix)
     #[arg(long, value_name = "HOST")]
     host: Option<String>,
     #[command(flatten)]
-    output: OutputArgs,
+    pub project: ProjectArgs,
+    #[command(flatten)]
+    output: ListingArgs,
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
-    let (stack, service) = match &args.scope {
-        Some(typed) => scope_named(client, typed).await.map(|(stack, service)| (Some(stack), service))?,
-        None => (None, None),
-    };
+    let (mut stack, mut service) = (None, None);
+    if args.scope.is_some() || args.project.project_name.is_some() {
+        let (stacks, services) = stacks_and_services(client).await?;
+        let found =
+            args.project.resolve(args.scope.as_deref(), &stacks, |typed| name::scope_of(&stacks, &services, typed))?;
+        (stack, service) = (Some(found.0), found.1);
+    }
     let host = match &args.host {
         Some(typed) => Some(host_named(client, typed).await?),
         None => None,
@@ -41,9 +47,9 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
 }
 
 /// As a listing; what failed ones said last is beside it.
-pub fn show(containers: &[Container], output: OutputArgs) -> Outcome {
-    print(containers, output.output)?;
-    if output.output == Format::Table {
+pub fn show(containers: &[Container], output: ListingArgs) -> Outcome {
+    output.print(containers)?;
+    if output.output == Format::Table && !output.quiet {
         last_words(containers).iter().for_each(|line| errln!("{line}"));
     }
     Ok(ExitCode::SUCCESS)
@@ -65,10 +71,14 @@ pub fn last_words(containers: &[Container]) -> Vec<String> {
 
 /// The stack, and the service of it, that were typed.
 pub async fn scope_named(client: &Client, typed: &str) -> Result<(String, Option<String>), Failure> {
+    let (stacks, services) = stacks_and_services(client).await?;
+    name::scope_of(&stacks, &services, typed)
+}
+
+async fn stacks_and_services(client: &Client) -> Result<(Vec<String>, Vec<Service>), Failure> {
     let (stacks, services): (Vec<Stack>, Vec<Service>) =
         tokio::try_join!(client.get(&["stacks"]), client.get(&["services"]))?;
-    let names: Vec<String> = stacks.into_iter().map(|stack| stack.name).collect();
-    name::scope_of(&names, &services, typed)
+    Ok((stacks.into_iter().map(|stack| stack.name).collect(), services))
 }
 
 /// The stack of this name or beginning.

@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::output::docker::ListOptions;
-use crate::output::listing::{Format, OutputArgs, print};
+use crate::output::listing::{Format, ListingArgs, print};
 use crate::output::problems::Problems;
 use crate::output::rows::StackRow;
 use crate::output::status;
@@ -22,27 +22,36 @@ pub struct ServicesArgs {
     /// Show only the services of this stack
     pub stack: Option<String>,
     #[command(flatten)]
-    pub output: OutputArgs,
+    pub output: ListingArgs,
 }
 
 #[derive(clap::Args)]
 pub struct StacksArgs {
     #[command(flatten)]
-    pub output: OutputArgs,
+    pub output: ListingArgs,
 }
 
 pub async fn services(args: ServicesArgs, client: &Client) -> Outcome {
-    let services = chosen(args.stack.as_deref(), client).await?;
+    let stack = stack_filter(args.stack, client).await?;
+    let services = chosen(stack.as_deref(), client).await?;
     let path = |service: &Service| format!("{}/{}", service.stack, service.name);
     let paths: HashSet<String> = services.iter().map(path).collect();
     let problems = Problems::read(client, args.output.output, |problem| paths.contains(&problem.object)).await;
     let notes = [status::service_notes(&services), problems.notes()].concat();
     let rows = services.into_iter().map(|service| (path(&service), service));
-    print(&problems.mark(rows, |problem| Some(&problem.object)), args.output.output)?;
-    if args.output.output == Format::Table {
+    args.output.print(&problems.mark(rows, |problem| Some(&problem.object)))?;
+    if args.output.output == Format::Table && !args.output.quiet {
         notes.iter().for_each(|note| errln!("note: {note}"));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The `STACK` argument of a listing. `ls` and `list` are the verb instead, unless they select a stack.
+pub async fn stack_filter(typed: Option<String>, client: &Client) -> Result<Option<String>, Failure> {
+    let Some(verb) = typed.as_deref().filter(|typed| matches!(*typed, "ls" | "list")) else { return Ok(typed) };
+    let stacks: Vec<Stack> = client.get(&["stacks"]).await?;
+    let is_stack = stacks.iter().any(|stack| stack.name.to_ascii_lowercase().starts_with(verb));
+    Ok(typed.filter(|_| is_stack))
 }
 
 /// The same with Docker's flags; the table has Swarm's columns.
@@ -77,17 +86,17 @@ pub async fn stacks_as_swarm(options: &ListOptions, client: &Client) -> Outcome 
     options.retain(&mut stacks)?;
     match options.print_custom(&stacks)? {
         true => Ok(ExitCode::SUCCESS),
-        false => show_stacks(&stacks, options.output, client).await,
+        false => show_stacks(&stacks, options.output.into(), client).await,
     }
 }
 
-async fn show_stacks(stacks: &[Stack], output: OutputArgs, client: &Client) -> Outcome {
+async fn show_stacks(stacks: &[Stack], output: ListingArgs, client: &Client) -> Outcome {
     let services: Vec<Service> = match output.output {
         Format::Json => Vec::new(),
         Format::Table | Format::Wide => client.get(&["services"]).await?,
     };
     let problems = Problems::read(client, output.output, |_| true).await;
     let rows = stacks.iter().map(|stack| (stack.name.clone(), StackRow { stack, services: &services }));
-    print(&problems.mark(rows, StatusProblem::stack), output.output)?;
+    output.print(&problems.mark(rows, StatusProblem::stack))?;
     Ok(ExitCode::SUCCESS)
 }

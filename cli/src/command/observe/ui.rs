@@ -6,9 +6,9 @@ use remuda_api::resource::ui::{LoginLink, LoginLinkCreate};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Outcome};
-use crate::output::listing::outln;
 
 /// Open the web UI in a browser, already logged in
 #[derive(clap::Args)]
@@ -22,6 +22,8 @@ pub struct Args {
     /// Print the login link instead of opening it
     #[arg(long)]
     print_url: bool,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
@@ -34,7 +36,7 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     }
     let origin = server.origin().ascii_serialization();
     let url = format!("{origin}/{}", link.path.trim_start_matches('/'));
-    outln!("{url}")?;
+    args.result.print(&serde_json::json!({"url": url}), &url)?;
     if args.print_url {
         return Ok(ExitCode::SUCCESS);
     }

@@ -12,6 +12,7 @@ use reqwest::Method;
 
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity::memory_words;
@@ -29,6 +30,8 @@ pub struct CreateArgs {
     /// Set a label; can be repeated
     #[arg(short, long = "label", value_name = "KEY=VALUE", value_parser = label)]
     labels: Vec<(String, String)>,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 #[derive(clap::Args)]
@@ -41,6 +44,8 @@ pub struct UpdateArgs {
     /// Fail unless this is still the newest version, as shown by `inspect`
     #[arg(long, value_name = "VERSION")]
     if_version: Option<String>,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 #[derive(clap::Args)]
@@ -60,7 +65,7 @@ pub async fn create(kind: BlobKind, args: CreateArgs, client: &Client) -> Outcom
     let content = Content(read(&args.file)?);
     let body = BlobCreate { name: args.name, content, labels: args.labels.into_iter().collect::<BTreeMap<_, _>>() };
     let made: Blob = client.send(Method::POST, &[kind.plural()], &body).await.map_err(Refusal::into_failure)?;
-    outln!("{}: created", made.name)?;
+    args.result.print(&made, format!("{}: created", made.name))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -80,9 +85,9 @@ pub async fn update(kind: BlobKind, args: UpdateArgs, client: &Client) -> Outcom
         Err(error) => return Err(explained(kind, &args.name, error, client).await),
     };
     applied.warnings.iter().for_each(|warning| errln!("warning: {warning}"));
-    outln!("{}: updated", args.name)?;
+    args.result.print(&applied, format!("{}: updated", args.name))?;
     for change in &applied.services {
-        outln!("{}: updating", change.service)?;
+        args.result.line(format!("{}: updating", change.service))?;
     }
     Ok(ExitCode::SUCCESS)
 }

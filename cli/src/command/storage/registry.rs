@@ -13,9 +13,10 @@ use reqwest::Method;
 
 use crate::client::connection::ConnectionArgs;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape;
 use crate::common::failure::{Context, Failure, Outcome};
-use crate::output::listing::{OutputArgs, outln, print};
+use crate::output::listing::{ListingArgs, outln};
 
 /// More than any password or token is.
 const PASSWORD_MAX_BYTES: u64 = 64 << 10;
@@ -38,7 +39,7 @@ Hosts use the credentials from their next image pull. The password is never disp
   remuda registry ls
   remuda registry ls -o json | jq -r '.[].address'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove the credentials for a registry from the server and all hosts
     #[command(after_help = "Examples:
   remuda registry logout registry.example:5000")]
@@ -58,6 +59,8 @@ pub struct LoginArgs {
     /// Read the password from standard input
     #[arg(long, requires = "username")]
     password_stdin: bool,
+    #[command(flatten)]
+    result: ResultArgs,
 }
 
 pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
@@ -82,7 +85,7 @@ async fn login(args: LoginArgs, client: &Client) -> Outcome {
     if let Some(warning) = &held.warning {
         eprintln!("warning: {}", escape::line(warning));
     }
-    outln!("{}: logged in as {}", held.address, held.username)?;
+    args.result.print(&held, format!("{}: logged in as {}", held.address, held.username))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -126,9 +129,9 @@ fn password() -> Result<String, Failure> {
     Ok(password.to_owned())
 }
 
-async fn list(output: OutputArgs, client: &Client) -> Outcome {
+async fn list(output: ListingArgs, client: &Client) -> Outcome {
     let registries: Vec<Registry> = client.get(&["registries"]).await?;
-    print(&registries, output.output)?;
+    output.print(&registries)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -19,6 +19,7 @@ use reqwest::Method;
 
 use crate::client::name;
 use crate::client::{Client, Refusal};
+use crate::command::result::ResultArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
@@ -45,6 +46,7 @@ pub enum Command {
 
 Refer to the volume in a Compose file with `external: true`. A `local` volume stores its data on the host where it is
 first mounted.")]
+    #[command(mut_arg("output", |output| output.short(None)))]
     Create {
         /// Volume driver [default: local]
         #[arg(short, long, value_name = "DRIVER")]
@@ -54,6 +56,8 @@ first mounted.")]
         options: Vec<(String, String)>,
         /// Volume name: letters, digits, `_`, `.` and `-`
         name: String,
+        #[command(flatten)]
+        result: ResultArgs,
     },
     /// Show a volume's ID, its backups and copies, and which hosts have its data
     #[command(after_help = "Examples:
@@ -149,10 +153,10 @@ pub struct ListArgs {
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
         Command::Ls(args) => list(args, client).await,
-        Command::Create { driver, options, name } => {
+        Command::Create { driver, options, name, result } => {
             let wish = VolumeCreate { name, driver, driver_options: options.into_iter().collect() };
             let made: Volume = client.send(Method::POST, &["volumes"], &wish).await.map_err(Refusal::into_failure)?;
-            outln!("{}", made.name)?;
+            result.print(&made, &made.name)?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Inspect { name } => {

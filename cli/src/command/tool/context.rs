@@ -9,7 +9,7 @@ use crate::client::connection::{ConnectionArgs, LocalServer};
 use crate::client::tls;
 use crate::common::escape::errln;
 use crate::common::failure::{Context as _, Failure, Outcome};
-use crate::output::listing::{self, OutputArgs, Row, or_dash, out};
+use crate::output::listing::{ListingArgs, Row, or_dash, out};
 
 pub const EXAMPLES: &str = "Examples:
   remuda context add prod --api 192.0.2.1 --ca ca.pem --key-file admin.key
@@ -44,7 +44,7 @@ the key are copied into the context. The server is not contacted.")]
   remuda context ls
   remuda context ls -o json | jq -r '.[] | select(.current) | .name'"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove contexts; their API keys stay valid
     #[command(
         visible_alias = "remove",
@@ -94,7 +94,7 @@ pub fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
     match command {
         Command::Add(args) => add(&store, &args, connection)?,
         Command::Use { name } => select(&store, &name, connection)?,
-        Command::Ls(args) => listing::print(&list(&store, connection)?, args.output)?,
+        Command::Ls(args) => args.print(&list(&store, connection)?)?,
         Command::Rm { names } => remove(&store, names)?,
     }
     Ok(ExitCode::SUCCESS)

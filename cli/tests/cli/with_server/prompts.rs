@@ -26,7 +26,7 @@ impl Drop for Hosts {
     }
 }
 
-fn command(fleet: &Fleet, words: &[&str]) -> Command {
+pub(super) fn command(fleet: &Fleet, words: &[&str]) -> Command {
     let ready = &fleet.server.as_ref().expect("it runs").ready;
     let mut command = Command::new(env!("CARGO_BIN_EXE_remuda"));
     command.args(words).env_clear().env("REMUDA_API", format!("https://{}", ready.listen));

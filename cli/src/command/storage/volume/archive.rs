@@ -14,10 +14,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-use super::operations::{ResultArgs, ResultFormat, check, start};
+use super::operations::{check, start};
 use super::snapshots::replacement;
 use crate::client::{Client, Refusal};
 use crate::command::backup::summary::progress;
+use crate::command::result::{ResultArgs, ResultFormat};
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::follow::operation::{failure, how_to, until};
 use crate::output::confirm::Confirm;

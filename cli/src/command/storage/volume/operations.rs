@@ -7,10 +7,11 @@ use reqwest::Method;
 use serde::Serialize;
 
 use crate::client::{Client, Refusal};
+use crate::command::result::{ResultArgs, ResultFormat};
 use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::follow::operation::{failure, how_to, summary, until};
-use crate::output::listing::{Format, OutputArgs, json, out, outln, plain, print};
+use crate::output::listing::{ListingArgs, json, out, outln, plain};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -22,7 +23,7 @@ pub enum Command {
         /// Show only the operations on this volume
         volume: Option<String>,
         #[command(flatten)]
-        output: OutputArgs,
+        output: ListingArgs,
     },
     /// Follow an operation until it ends
     #[command(after_help = "Examples:
@@ -49,22 +50,6 @@ The service keeps its data and its host. An operation cannot be cancelled once i
     },
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum ResultFormat {
-    /// One line
-    #[default]
-    Text,
-    /// An object
-    Json,
-}
-
-#[derive(Clone, Copy, clap::Args)]
-pub struct ResultArgs {
-    /// Output format
-    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
-    pub output: ResultFormat,
-}
-
 #[derive(Clone, Copy, clap::Args)]
 pub struct FollowArgs {
     /// Print the ID of the operation and return immediately
@@ -76,7 +61,7 @@ pub struct FollowArgs {
 
 pub async fn run(command: Command, client: &Client) -> Outcome {
     match command {
-        Command::Operations { volume, output } => list(volume.as_deref(), output.output, client).await,
+        Command::Operations { volume, output } => list(volume.as_deref(), output, client).await,
         Command::Wait { id, output } => {
             let operation = client.get(&["volume-operations", &id]).await?;
             FollowArgs { detach: false, result: output }.follow(operation, client).await
@@ -85,14 +70,14 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
     }
 }
 
-async fn list(volume: Option<&str>, format: Format, client: &Client) -> Outcome {
+async fn list(volume: Option<&str>, output: ListingArgs, client: &Client) -> Outcome {
     let query: Vec<_> = [("all_kinds", "true")].into_iter().chain(volume.map(|volume| ("volume", volume))).collect();
     let found = match client.look_up_query::<Vec<VolumeOperation>>(&["volume-operations"], &query).await {
         // A server of release 0.2.0 rejects the parameter.
         Err(Refusal::Invalid(_)) => client.look_up_query(&["volume-operations"], &query[1..]).await,
         found => found,
     };
-    print(&found.map_err(Refusal::into_failure)?, format)?;
+    output.print(&found.map_err(Refusal::into_failure)?)?;
     Ok(ExitCode::SUCCESS)
 }
 

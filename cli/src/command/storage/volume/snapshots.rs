@@ -13,7 +13,7 @@ use crate::common::failure::{Failure, Outcome};
 use crate::common::quantity;
 use crate::follow::operation::short_id;
 use crate::output::confirm::{Confirm, Impact, listed};
-use crate::output::listing::{OutputArgs, print};
+use crate::output::listing::ListingArgs;
 use crate::output::volume_rows::{origin, time_and_age};
 
 #[derive(clap::Subcommand)]
@@ -68,7 +68,7 @@ pub struct ListArgs {
     #[arg(long)]
     all_environments: bool,
     #[command(flatten)]
-    output: OutputArgs,
+    output: ListingArgs,
 }
 
 #[derive(clap::Args)]
@@ -145,7 +145,7 @@ async fn list(args: ListArgs, client: &Client) -> Outcome {
             snapshots.sort_by(|a, b| a.time.cmp(&b.time));
         }
     }
-    print(&snapshots, args.output.output)?;
+    args.output.print(&snapshots)?;
     Ok(code)
 }
 

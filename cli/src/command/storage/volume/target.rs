@@ -10,13 +10,14 @@ use std::time::Duration;
 use remuda_api::volume::target::{PruneAccess, READ_ALL_BYTES, Repository, Target, TargetAdd, TargetCheck};
 use remuda_compose::dotenv;
 
-use super::operations::{FollowArgs, ResultArgs, ResultFormat};
+use super::operations::FollowArgs;
 use crate::client::{Client, Refusal};
 use crate::command::backup::passphrase;
+use crate::command::result::{ResultArgs, ResultFormat};
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
-use crate::output::listing::{OutputArgs, json, out, outln, print};
+use crate::output::listing::{ListingArgs, json, out, outln};
 
 /// A larger file is not a key, a certificate or a few variables.
 const FILE_MAX_BYTES: usize = 64 << 10;
@@ -62,7 +63,7 @@ The server also does this on a schedule. It needs an administrator.")]
         after_help = "Examples:
   remuda volume target ls"
     )]
-    Ls(OutputArgs),
+    Ls(ListingArgs),
     /// Remove a backup target; its repository is not changed
     #[command(
         visible_alias = "remove",
@@ -132,7 +133,7 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let started = client.post_patiently(&["volume-targets", &name, "check"], &request).await;
             return follow.follow(started.map_err(Refusal::into_failure)?, client).await;
         }
-        Command::Ls(output) => print(&client.get::<Vec<Target>>(&["volume-targets"]).await?, output.output)?,
+        Command::Ls(output) => output.print(&client.get::<Vec<Target>>(&["volume-targets"]).await?)?,
         Command::Rm { name } => {
             client.delete(&["volume-targets", &name]).await.map_err(Refusal::into_failure)?;
             outln!("{name}: removed; its repository is unchanged")?;
