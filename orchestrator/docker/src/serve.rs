@@ -7,6 +7,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use serde_json::{Value, json};
 
 use crate::backend::{Backend, Call};
+use crate::change::lookup::{self, Lookup};
 use crate::change::{node, registry, service, shared};
 use crate::error::{Error, Reply, Result, reply};
 use crate::exec::{self, Execs};
@@ -61,11 +62,7 @@ async fn get(backend: &dyn Backend, target: &Target<'_>) -> Result<Reply> {
         }
         ["volumes"] => return volumes::list(backend, target).await.map(found),
         ["volumes", name] => return volumes::show(backend, name).await.map(found),
-        // The CLI asks for an image's digest, and warns if it gets an error. Without a digest it sends the tag, which the
-        // server resolves itself.
-        ["distribution", _, .., "json"] => {
-            return Ok(reply(StatusCode::OK, &json!({"Descriptor": {}, "Platforms": []})));
-        }
+        ["distribution", _, .., "json"] => return Ok(found(lookup::distribution())),
         ["configs", name] => {
             let stored = blob::find(&state, blob::kind_of("configs"), name)?;
             let path = format!("/v1/configs/{}@{}", stored.name, stored.version);
@@ -89,16 +86,18 @@ async fn post(backend: &dyn Backend, target: &Target<'_>, headers: &HeaderMap, b
     let parsed = || body::parse(body);
     let (status, body) = match target.segments[..] {
         ["services", "create"] => {
-            let docker = body::parse_service(body)?;
+            let mut docker = body::parse_service(body)?;
+            let lookup = Lookup::take(headers, &mut docker);
             let unstored = registry::store(backend, headers, &docker).await?;
-            let (id, mut warnings) = service::create(backend, docker).await?;
+            let (id, mut warnings) = service::create(backend, docker, lookup).await?;
             warnings.extend(unstored);
             (StatusCode::CREATED, json!({"ID": id, "Warnings": warnings}))
         }
         ["services", name, "update"] => {
-            let docker = body::parse_service(body)?;
+            let mut docker = body::parse_service(body)?;
+            let lookup = Lookup::take(headers, &mut docker);
             let unstored = registry::store(backend, headers, &docker).await?;
-            let mut warnings = service::update(backend, name, target, docker).await?;
+            let mut warnings = service::update(backend, name, target, docker, lookup).await?;
             warnings.extend(unstored);
             (StatusCode::OK, json!({"Warnings": warnings}))
         }

@@ -45,7 +45,7 @@ const CONNECTIONS_MAX: usize = 256;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Docker's Python SDK loses output that it reads together with the headers of an upgrade.
 const UPGRADE_PAUSE: Duration = Duration::from_millis(100);
-const REQUEST_HEADERS: [&str; 2] = ["content-type", "x-registry-auth"];
+const REQUEST_HEADERS: [&str; 3] = ["content-type", "user-agent", "x-registry-auth"];
 const RESPONSE_HEADERS: [&str; 5] = ["content-type", "api-version", "ostype", "docker-experimental", "swarm"];
 const UPGRADE_HEADERS: [&str; 2] = ["connection", "upgrade"];
 

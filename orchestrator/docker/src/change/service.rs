@@ -2,12 +2,14 @@
 
 use http::{HeaderValue, Method, StatusCode};
 use remuda_api::apply::StackApply;
-use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
+use remuda_api::image::ResolveImage;
+use remuda_api::spec::{NetworkSpec, ServiceMode, ServiceSpec, StackSpec};
 use remuda_decide::blobs;
 use remuda_decide::stack::partial::{drop_unused, related};
 use remuda_decide::state::{Service, State};
 use serde_json::{Value, json};
 
+use super::lookup::Lookup;
 use crate::backend::{Backend, Call};
 use crate::error::{Error, Result};
 use crate::names;
@@ -15,7 +17,7 @@ use crate::request::Target;
 use crate::sent::Sent;
 use crate::translate::{self, Translated};
 use crate::view::View;
-use crate::view::spec::force_update;
+use crate::view::spec::{DEFAULT_NETWORK, force_update};
 
 /// How often a change is tried while other services of its stack change. One of the clients wins each round.
 const ATTEMPTS_MAX: usize = 64;
@@ -37,7 +39,7 @@ fn tag(service: &Service) -> Option<HeaderValue> {
 }
 
 /// Returns the new service's ID, and warnings.
-pub(crate) async fn create(backend: &dyn Backend, docker: Value) -> Result<(String, Vec<String>)> {
+pub(crate) async fn create(backend: &dyn Backend, docker: Value, lookup: Lookup) -> Result<(String, Vec<String>)> {
     let (stack, name) = translate::place_of(&docker, backend.now_ms())?;
     let full_name = names::full_name(&stack, &name);
     for _ in 0..ATTEMPTS_MAX {
@@ -46,7 +48,7 @@ pub(crate) async fn create(backend: &dyn Backend, docker: Value) -> Result<(Stri
             return Err(Error::conflict(format!("service {full_name} already exists")));
         }
         let translated = translate::new_service(&state, &stack, &name, docker.clone())?;
-        let outcome = apply(backend, &state, (&stack, &name), translated, docker.clone()).await;
+        let outcome = apply(backend, &state, (&stack, &name), translated, docker.clone(), lookup).await;
         if !is_raced(&outcome) {
             let (warnings, _) = outcome?;
             let id = backend.state().service(&stack, &name).map(|service| names::service_id(service));
@@ -62,6 +64,7 @@ pub(crate) async fn update(
     wanted: &str,
     target: &Target<'_>,
     docker: Value,
+    lookup: Lookup,
 ) -> Result<Vec<String>> {
     let version = target.version()?;
     for _ in 0..ATTEMPTS_MAX {
@@ -72,7 +75,7 @@ pub(crate) async fn update(
             return Err(Error::out_of_sequence("service", &names::service_name(service)));
         }
         let outcome = match target.text("rollback") {
-            None | Some("none") => change(backend, view, service, docker.clone()).await,
+            None | Some("none") => change(backend, view, service, docker.clone(), lookup).await,
             Some("previous") => roll_back(backend, service).await,
             Some(other) => Err(Error::invalid(format!("rollback must be `previous`, not {other:?}"))),
         };
@@ -88,7 +91,13 @@ async fn roll_back(backend: &dyn Backend, service: &Service) -> Result<Vec<Strin
     Ok(warnings_of(&call.if_match(tag(service)).send(backend).await?))
 }
 
-async fn change(backend: &dyn Backend, view: View<'_>, service: &Service, docker: Value) -> Result<Vec<String>> {
+async fn change(
+    backend: &dyn Backend,
+    view: View<'_>,
+    service: &Service,
+    docker: Value,
+    lookup: Lookup,
+) -> Result<Vec<String>> {
     let full_name = names::service_name(service);
     if docker["Name"].as_str().is_some_and(|name| !name.is_empty() && name != full_name) {
         return Err(Error::invalid("renaming services is not supported"));
@@ -98,6 +107,7 @@ async fn change(backend: &dyn Backend, view: View<'_>, service: &Service, docker
         return Err(Error::invalid(format!("service {full_name} {why}")));
     }
     let mut translated = translate::updated_service(view, service, docker.clone())?;
+    translated.resolves_image |= lookup == Lookup::Requested;
     if let Some(replicas) = scale_only(view.state, service, &translated) {
         // Unlike a deployment, this needs no host access, and cannot touch the image.
         let body = json!({"services": {service.path(): replicas}});
@@ -108,7 +118,7 @@ async fn change(backend: &dyn Backend, view: View<'_>, service: &Service, docker
     translated.warnings.extend(ignored_replicas(service, &translated.spec));
     let is_forced = force_update(&translated.spec) != force_update(&service.spec);
     let (warnings, is_replaced) =
-        apply(backend, view.state, (&service.stack, &service.name), translated, docker).await?;
+        apply(backend, view.state, (&service.stack, &service.name), translated, docker, lookup).await?;
     if is_forced && !is_replaced {
         // `force` of a deployment would also restart the services that this one depends on.
         Call::new(Method::POST, format!("{}/restart", rest_path(service))).send(backend).await?;
@@ -153,16 +163,20 @@ async fn apply(
     (stack, name): (&str, &str),
     translated: Translated,
     docker: Value,
+    lookup: Lookup,
 ) -> Result<(Vec<String>, bool)> {
     let Translated { spec, networks, volumes, resolves_image, mut warnings } = translated;
     let stored = remuda_decide::view::stack_spec(state, stack).unwrap_or_default();
     let mut spec = StackSpec { name: stack.to_owned(), services: related(&stored, name, spec), ..stored };
-    spec.networks.extend(networks);
+    // Every stack has a default network without declaring it.
+    let is_implied = |key: &str, network: &NetworkSpec| key == DEFAULT_NETWORK && *network == NetworkSpec::default();
+    spec.networks.extend(networks.into_iter().filter(|(key, network)| !is_implied(key, network)));
     spec.volumes.extend(volumes);
     drop_unused(&mut spec);
     blobs::name_again(&mut spec);
     let check_index = Some(remuda_decide::view::stack_index(state, stack));
-    let body = StackApply { spec, check_index, publish_private_ports: true, ..StackApply::default() };
+    let resolve_image = if lookup == Lookup::Declined { ResolveImage::Never } else { ResolveImage::Always };
+    let body = StackApply { spec, check_index, resolve_image, publish_private_ports: true, ..StackApply::default() };
     // No service is called `.`, so then every service keeps its image.
     let path = format!("/v1/stacks/{stack}?resolve={}", if resolves_image { name } else { "." });
     let applied =
@@ -228,7 +242,7 @@ mod tests {
         if let Some(user) = user {
             docker["TaskTemplate"]["ContainerSpec"]["User"] = user.into();
         }
-        change(&backend, view, service, docker).now_or_never().expect("no I/O").expect("accepted")
+        change(&backend, view, service, docker, Lookup::Unspecified).now_or_never().expect("no I/O").expect("accepted")
     }
 
     #[test]

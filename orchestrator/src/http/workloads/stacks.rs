@@ -133,7 +133,8 @@ pub(super) async fn deploy(
     let offered = fleet.vault.take(&mut wish.spec, fleet.now_ms()).map_err(Refusal::invalid)?;
     let _images_stay = futures::future::OptionFuture::from(fleet.images.get().map(|i| i.pause_collection())).await;
     let deployed = only.clone();
-    let pinning = pinning(&fleet, &wish.spec, wish.resolve_image, only).await;
+    let pinning =
+        Pinning { drops_digests: sent.is_some(), ..pinning(&fleet, &wish.spec, wish.resolve_image, only).await };
     let plan_digest = super::plan::check(&fleet, &name, &mut wish, &offered, &pinning)?;
     let api_address = fleet.address.clone();
     let inputs = Inputs { offered, pinning, api_address, warnings, keeps_isolation, is_edit, is_from_source };

@@ -9,6 +9,7 @@ use remuda_tests::registry::Registry;
 use remuda_tests::stack::{Fleet, text};
 
 use super::{LIMIT, end};
+use crate::swarm_api::Docker;
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 /// The first host's engine is also the developer's Docker.
@@ -26,6 +27,7 @@ fn images_are_pinned_prefetched_built_and_removed() {
     fleet.lab.engine("h2").unwrap().docker(&["pull", &by_hand]).unwrap();
 
     a_moved_tag_is_an_update_and_a_rollback_undoes_it(&fleet, &registry);
+    the_docker_cli_decides_whether_a_tag_is_resolved(&fleet, &registry);
     nothing_stops_before_the_new_image_is_there(&fleet, &registry);
     // The second host had this image before a service used it, so it must stay there.
     assert!(up(&fleet, &by_hand, &[]).status.success());
@@ -82,6 +84,30 @@ fn a_moved_tag_is_an_update_and_a_rollback_undoes_it(fleet: &Fleet, registry: &R
     fleet.remuda(&["rollout", "undo", "app/web"]).unwrap();
     assert_eq!(versions(fleet), ["v1", "v1"]);
     registry.fail_with(None);
+}
+
+/// The services have no replicas, so nothing is pulled.
+fn the_docker_cli_decides_whether_a_tag_is_resolved(fleet: &Fleet, registry: &Registry) {
+    let (docker, image) = (Docker::start(fleet), format!("{}/app:latest", registry.address()));
+    let text = format!("version: '3.8'\nservices: {{web: {{image: '{image}', deploy: {{replicas: 0}}}}}}");
+    let deploy = format!("stack deploy -c {}", fleet.file("cli.yml", &text).unwrap().display());
+    for (line, service, is_pinned) in [
+        (format!("{deploy} --resolve-image never cli"), "cli_web", false),
+        (format!("{deploy} --resolve-image changed cli"), "cli_web", false),
+        (format!("{deploy} cli"), "cli_web", true),
+        (format!("{deploy} --resolve-image never cli"), "cli_web", true),
+        (format!("service update -d --no-resolve-image --image {image} cli_web"), "cli_web", false),
+        (format!("service update -d --image {image} cli_web"), "cli_web", true),
+        ("service update -d --env-add A=b cli_web".to_owned(), "cli_web", true),
+        (format!("service create -d --replicas 0 --name a --no-resolve-image {image}"), "a", false),
+        (format!("service create -d --replicas 0 --name b {image}"), "b", true),
+    ] {
+        let (is_done, _, error) = docker.run(&line.split(' ').collect::<Vec<_>>());
+        let (_, spec, _) = docker.run(&["service", "inspect", "--format", "{{json .Spec}}", service]);
+        assert!(is_done && !spec.contains("Platforms"), "{line}: {error} {spec}");
+        assert_eq!(spec.contains("app:latest@sha256:"), is_pinned, "{line}: {spec}");
+    }
+    assert!(docker.run(&["service", "rm", "cli_web", "a", "b"]).0);
 }
 
 fn nothing_stops_before_the_new_image_is_there(fleet: &Fleet, registry: &Registry) {
