@@ -1,6 +1,7 @@
 //! The containers of all hosts through the real `docker` CLI.
 
-use std::io::{BufRead, BufReader, Lines};
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::os::unix::net::UnixStream;
 use std::process::{Child, ChildStdout, Stdio};
 
 use remuda_lab::wait_until;
@@ -12,9 +13,9 @@ use super::{Docker, LIMIT, load_busybox};
 const SHOP: &str = "services:
   web:
     image: localhost/box
-    command: [sh, -c, 'echo ready; while :; do usleep 2000; done']
+    command: [sh, -c, 'trap \"exit 9\" TERM; echo oops >&2; echo ready; while :; do usleep 2000; done']
     volumes: ['data:/data']
-    stop_grace_period: 100ms
+    stop_grace_period: 1m
     deploy: {placement: {constraints: [node.hostname==h2]}, resources: {limits: {memory: 64M}}}
 volumes: {data: {}}
 ";
@@ -78,6 +79,10 @@ fn check_lists(docker: &Docker) -> String {
     let shown = docker.done("inspect -f {{.Id}},{{.Name}},{{.State.Running}},{{.HostConfig.Memory}} shop-web-1");
     assert!(shown.starts_with(&format!("{web},/shop_web.1.{task}")) && shown.ends_with(",true,67108864"), "{shown}");
     wait_until("the log has a line", LIMIT, || docker.done(&format!("logs {}", &web[..12])) == "ready").unwrap();
+    for command in [&["logs", &web][..], &["service", "logs", "--raw", "shop_web"]] {
+        wait_until("the streams are apart", LIMIT, || docker.run(command) == (true, "ready".into(), "oops".into()))
+            .unwrap();
+    }
     assert_eq!(docker.done(&format!("logs --until 2001-01-01 {web}")), "");
     assert_eq!(docker.done("volume ls --format {{.Name}}:{{.Driver}}"), "shop_data:local");
     assert_eq!(docker.done("volume inspect -f {{.Status.Host}} shop_data"), "h2");
@@ -147,6 +152,26 @@ fn check_roles(fleet: &Fleet, admin: &Docker, web: &str) {
     assert!(!matches!(session.finish().0, Some(0 | 124)), "the session ends with the key");
 }
 
+/// Replaces the container of `shop/web`, and then removes the service. Returns the ID of the second container.
+fn check_stops(docker: &Docker, first: &str) -> String {
+    let exit = Stream::start(docker, &["wait", first]);
+    docker.done("service update -d --env-add A=b shop_web");
+    assert_eq!((exit.finish().1, docker.done(&format!("wait {first}"))), (vec!["9".to_owned()], "9".to_owned()));
+    let running = || docker.done("ps -q --no-trunc");
+    wait_until("the next container runs", LIMIT, || ![first, ""].contains(&running().as_str())).unwrap();
+    let second = running();
+    wait_until("it handles signals", LIMIT, || docker.run(&["logs", &second]).1 == "ready").unwrap();
+    // The headers show that the server is watching, which `docker wait` does not.
+    let mut socket = UnixStream::connect(&docker.socket).unwrap();
+    write!(socket, "POST /containers/{second}/wait HTTP/1.1\r\nHost: docker\r\n\r\n").unwrap();
+    socket.set_read_timeout(Some(LIMIT * 4)).unwrap();
+    let mut lines = BufReader::new(socket).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "HTTP/1.1 200 OK");
+    docker.done("service rm shop_web");
+    assert_eq!(lines.find(|line| line.contains("StatusCode")).unwrap(), r#"{"StatusCode":9}"#);
+    second
+}
+
 #[test]
 fn the_docker_cli_reaches_the_containers_of_all_hosts() {
     let Some(fleet) = Fleet::with_docker("docker-containers", 2).unwrap() else { return };
@@ -173,8 +198,9 @@ fn the_docker_cli_reaches_the_containers_of_all_hosts() {
     fails(&docker, "exec blog-once-1 true", "is not running");
 
     let service = docker.done("service inspect -f {{.ID}} shop_web");
-    docker.done("service rm shop_web");
-    let seen = events.until("container destroy shop_web.1.");
+    let last = check_stops(&docker, &web);
+    let mut seen = events.until("service remove shop_web");
+    seen.extend(events.until("container destroy shop_web.1."));
     let position = |start: &str, part: &str| {
         let found = seen.iter().position(|line| line.starts_with(start) && line.contains(part));
         found.unwrap_or_else(|| panic!("no {start:?} with {part:?} in {seen:#?}"))
@@ -185,8 +211,8 @@ fn the_docker_cli_reaches_the_containers_of_all_hosts() {
         position("container start shop_web.1.", &web),
         position("container die blog_once.1.", " 7"),
         position("service remove shop_web", &service),
-        position("container die shop_web.1.", &web),
-        position("container destroy shop_web.1.", &web),
+        position("container die shop_web.1.", &format!("{last} 9")),
+        position("container destroy shop_web.1.", &last),
     ];
     assert!(order.is_sorted(), "{seen:#?}");
     let filtered = "events --since 1h --until -1s -f type=service -f service=blog_once --format {{.Action}}";
