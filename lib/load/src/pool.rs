@@ -173,11 +173,12 @@ impl Pool {
     /// The typical time is a median, so at most half of the backends can be slow.
     fn find_typical(&mut self, failing: f64, seconds: f64) {
         let times = |pool: &Pool, is_left_out: &dyn Fn(&Backend) -> bool| -> Vec<f64> {
-            let sound = pool.serving().filter(|backend| backend.failures() <= failing && !is_left_out(backend));
+            let answering = pool.serving().filter(|backend| !backend.is_silent);
+            let sound = answering.filter(|backend| backend.failures() <= failing && !is_left_out(backend));
             sound.filter_map(|backend| backend.history.long.mean()).collect()
         };
         let all = times(self, &|_| false);
-        let silent = self.serving().filter(|one| one.is_silent && one.history.long.mean().is_none()).count();
+        let silent = self.serving().filter(|one| one.is_silent).count();
         if all.len() + silent >= QUORUM.min(self.serving().count() / 2 + 1).max(2) {
             self.best = lower(self.best, medians(all.into_iter()).map(|(_, upper)| upper));
         }
@@ -255,4 +256,19 @@ fn one_of_two_backends_is_slow_if_it_has_never_answered() {
         pool.advance(1.0 / 3.0, Pace::FLEET);
     }
     assert_eq!([0, 1].map(|id| pool.assessment(id).unwrap().load_factor < 0.1), [true, false]);
+}
+
+#[test]
+fn the_few_quick_answers_of_a_silent_backend_do_not_make_the_other_one_slow() {
+    let mut pool = Pool::default();
+    pool.set_backends([(1, true), (2, true)], 0);
+    for _ in 0..60 {
+        for (id, answered, wait_ms) in [(1, 5, 10), (2, 50, 80)] {
+            pool.add(id, &[50, 0, 0, 0, 0].into());
+            (0..answered).for_each(|_| pool.add(id, &Samples::of_wait(wait_ms * 1_000_000)));
+        }
+        pool.advance(1.0, Pace::HOST);
+    }
+    let verdicts: Vec<Verdict> = pool.assessments().map(|(_, assessment)| assessment.verdict).collect();
+    assert_eq!(verdicts, [Verdict::Slow, Verdict::Normal]);
 }
