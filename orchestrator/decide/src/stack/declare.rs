@@ -397,6 +397,21 @@ mod tests {
     }
 
     #[test]
+    fn another_key_for_the_same_network_keeps_the_containers() {
+        let mut state = fleet();
+        let mut declare_with = |key: &str| {
+            let network = |name: &str| serde_json::json!({"external": name});
+            let mut service = web();
+            service.networks.extend([key, "public"].map(|key| (key.to_owned(), AttachmentSpec::default())));
+            let networks = serde_json::json!({key: network("shop_default"), "public": network("public")});
+            let spec = serde_json::json!({"name": "shop", "services": {"web": service}, "networks": networks});
+            stack(&mut state, &serde_json::from_value(spec).unwrap(), false).unwrap().changes
+        };
+        declare_with("stack");
+        assert_eq!(declare_with("default"), ["web: changed in place"]);
+    }
+
+    #[test]
     fn a_digest_in_the_name_and_a_pin_of_the_same_digest_are_the_same_image() {
         let with = |image: &str, digest: Option<&str>| ServiceSpec {
             image: Some(image.into()),
