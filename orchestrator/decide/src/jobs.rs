@@ -1,6 +1,7 @@
 //! Containers that finish: scheduled jobs, and services that run once.
 
 pub mod cron;
+pub mod imported;
 pub(crate) mod one_shot;
 pub mod time_limit;
 

@@ -21,7 +21,7 @@ use crate::state::State;
 use crate::table::Version;
 use crate::traffic::ejection;
 use crate::volumes::{self, operations, seats};
-use crate::{blobs, encryption, health, imported, restore};
+use crate::{blobs, encryption, health, restore};
 
 pub use crate::replicas::leave::CONFIRM_TIMEOUT_MS;
 pub use crate::replicas::select::number;
@@ -99,7 +99,7 @@ pub static RULES: &[Rule] = &[
 ];
 
 fn end_runs(state: &mut State, now_ms: u64) {
-    imported::complete_jobs(state, now_ms);
+    crate::jobs::imported::complete_jobs(state, now_ms);
     one_shot::finish(state);
     time_limit::enforce(state, now_ms);
 }

@@ -149,7 +149,7 @@ fn swarms_node_ids_and_host_names_select_the_same_hosts() {
 }
 
 #[test]
-fn a_finished_job_is_imported_as_completed_and_runs_after_a_change_or_a_restart() {
+fn a_finished_job_is_imported_as_completed_and_runs_after_a_change_a_start_or_a_restart() {
     let modes = [json!({"kind": "replicated", "replicas": 2}), json!({"kind": "global"})];
     for (mode, is_job) in modes.iter().flat_map(|mode| [(mode, true), (mode, false)]) {
         let (mut state, job) = (two_hosts(), json!({"mode": mode, "job": is_job, "restart": "never"}));
@@ -160,12 +160,14 @@ fn a_finished_job_is_imported_as_completed_and_runs_after_a_change_or_a_restart(
         let states: Vec<_> = state.containers.values().map(|one| (one.state(), one.node_id)).collect();
         assert_eq!(states, [(ContainerState::Complete, 0); 2], "{job}");
 
-        let (mut restarted, mut removed) = (state.clone(), state.clone());
+        let (mut started, mut restarted, mut removed) = (state.clone(), state.clone(), state.clone());
         deploy(&mut state, "migrate", &[&job, &json!({"user": "v2"})]);
         restarted.revision += 1;
         let service = stored(&restarted, "migrate");
         revisions::restart(&mut restarted, &service).expect("it is active");
-        for mut state in [state, restarted] {
+        started.revision += 1;
+        assert_eq!(crate::jobs::imported::start_job(&mut started, service.id).as_deref(), Some("migrate: started"));
+        for mut state in [state, started, restarted] {
             // An ordinary service is updated one container at a time.
             for now_ms in (1..6).map(|minutes| minutes * 60_000) {
                 state.revision += 1;
@@ -173,6 +175,7 @@ fn a_finished_job_is_imported_as_completed_and_runs_after_a_change_or_a_restart(
                 everyone_reports(&mut state);
             }
             assert_eq!(hosts(&state, "migrate").len(), 2, "{job}");
+            assert_eq!(crate::jobs::imported::start_job(&mut state, service.id), None, "{job}");
         }
         declare::remove_stack(&mut removed, "s");
         settle(&mut removed);

@@ -184,7 +184,10 @@ async fn rest(
         if service.removing {
             return Err(Refusal::new(StatusCode::CONFLICT, format!("service `{}` is being removed", service.path())));
         }
-        let line = declare::rest(state, service.id, rest);
+        let mut line = declare::rest(state, service.id, rest);
+        if rest.is_none() {
+            line = remuda_decide::jobs::imported::start_job(state, service.id).or(line);
+        }
         if let Some(line) = &line {
             state.record(now_ms, kind, service.path(), line.clone());
         }
@@ -228,7 +231,7 @@ pub async fn scale(
         }
         if let Some(sent) = &sent {
             sent.store(&before, state, now_ms);
-            changes.extend(remuda_decide::imported::rerun_updated_jobs(&before, state, now_ms));
+            changes.extend(remuda_decide::jobs::imported::rerun_updated_jobs(&before, state, now_ms));
         }
         Ok(declare::Declared { changes, ..declare::Declared::default() })
     });

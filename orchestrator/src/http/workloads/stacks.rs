@@ -173,7 +173,7 @@ pub(super) async fn deploy(
         }
         if let Some(sent) = &sent {
             sent.store(&before, state, now_ms);
-            declared.changes.extend(remuda_decide::imported::rerun_updated_jobs(&before, state, now_ms));
+            declared.changes.extend(remuda_decide::jobs::imported::rerun_updated_jobs(&before, state, now_ms));
         }
         let services = service_changes(&owner, &before, state, &wish.spec);
         let blocked_connections = owner.connections.blocked(&before, state);
