@@ -51,7 +51,8 @@ fn is_traefik(service: &ServiceSpec) -> bool {
 }
 
 fn is_stack(text: &str) -> bool {
-    text.lines().any(|line| line.starts_with("services:"))
+    let is_json = || serde_json::from_str::<serde_json::Value>(text).is_ok_and(|file| file["services"].is_object());
+    text.lines().any(|line| line.starts_with("services:")) || is_json()
 }
 
 impl Installation {
