@@ -143,6 +143,18 @@ impl Files {
         })
     }
 
+    /// The active profiles, and those of the `services` that are inactive. Errors in the files are left to the loader.
+    pub fn profiles_with(&self, services: &[String]) -> Vec<String> {
+        let mut inactive = self.with_sources(|sources| {
+            let mut context = crate::document::context::Context::new(sources);
+            context.dialect = self.dialect;
+            crate::stack::read(&mut context);
+            context.inactive_profiles
+        });
+        let active = self.env.get(variables::PROFILES).map_or("", String::as_str).split(',').map(str::to_owned);
+        active.chain(services.iter().filter_map(|name| inactive.remove(name)).flatten()).collect()
+    }
+
     /// The stack without the contents of its secrets and configs. See [`crate::load_for_display`].
     pub fn load_for_display(&self) -> Result<StackSpec, Error> {
         Ok(self.read(crate::load_for_display)?.spec)

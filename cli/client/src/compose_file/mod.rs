@@ -68,16 +68,15 @@ pub fn default_name() -> Option<String> {
     Files::find(&Options::default(), |_| {}).ok().map(|files| files.stack)
 }
 
-/// Enables all profiles if one of `services` is not in an active one: naming a service enables it, as in Docker.
+/// Enables the profiles of those of `services` that are inactive: naming a service enables it, as in Docker.
 pub fn enable_services(args: &mut FileArgs, services: &[String]) {
     // Standard input and pipes can be read only once.
     let mut paths = args.files.iter().chain(&args.env_files);
     if services.is_empty() || !paths.all(|path| path.is_file() || path.is_dir()) {
         return;
     }
-    let active = Files::find(&options(args), |_| {}).and_then(|files| files.load_for_display());
-    if !active.is_ok_and(|spec| services.iter().all(|name| spec.services.contains_key(name))) {
-        args.profiles = vec!["*".to_owned()];
+    if let Ok(files) = Files::find(&options(args), |_| {}) {
+        args.profiles = files.profiles_with(services);
     }
 }
 

@@ -1,5 +1,6 @@
 //! `remuda down`: removes a stack and waits until its containers are gone.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use remuda_api::resource::Stack;
@@ -20,7 +21,7 @@ use crate::output::confirm::Confirm;
 #[derive(clap::Args)]
 pub struct Args {
     /// Stack to remove (prefixes are not accepted) [default: the one that `remuda up` deploys from this directory,
-    /// which needs a confirmation or --yes]
+    /// which needs a confirmation or --yes; without a terminal, only with -f or COMPOSE_PROJECT_NAME]
     pub stack: Option<String>,
     /// Same as STACK
     #[arg(short = 's', long, alias = "stack", value_name = "STACK")]
@@ -38,6 +39,10 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     let (stack, is_named) = match (args.stack, args.project_name) {
         (Some(_), Some(_)) => return Err(Failure::usage("the stack is named twice")),
         (Some(stack), None) | (None, Some(stack)) => (stack, true),
+        (None, None) if !may_infer_stack(&args.files) => {
+            return Err(Failure::usage("no stack is named, and standard input is not a terminal")
+                .advice("name the stack with an argument, --project-name, -f or COMPOSE_PROJECT_NAME"));
+        }
         (None, None) => (project::stack(&FileArgs { files: args.files, ..FileArgs::default() })?, false),
     };
     let client = &Client::new(connection.connection()?)?;
@@ -46,6 +51,12 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         false => confirm_inferred(&stack, args.confirm, client).await?,
     }
     remove(&stack, args.follow, client).await
+}
+
+/// In a script, a missing name can be an unset variable, so the current directory must not select the stack.
+fn may_infer_stack(files: &[PathBuf]) -> bool {
+    let has_variable = std::env::var_os("COMPOSE_PROJECT_NAME").is_some_and(|name| !name.is_empty());
+    has_variable || !files.is_empty() || std::io::stdin().is_terminal()
 }
 
 /// The user did not type this name, so the removal needs a confirmation even in a script, and even if nothing runs.

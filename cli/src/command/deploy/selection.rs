@@ -1,6 +1,6 @@
 //! The part of a stack that `remuda up SERVICE…` deploys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use remuda_api::spec::{ServiceSpec, StackSpec, VolumeSpec};
 
@@ -23,9 +23,7 @@ pub fn select(mut spec: StackSpec, names: &[String]) -> Result<StackSpec, Failur
             pending.extend(needed_by(&spec, &name, service).cloned());
         }
     }
-    let (services, others): (_, BTreeMap<_, _>) =
-        spec.services.into_iter().partition(|(name, _)| selected.contains(name));
-    spec.services = services;
+    spec.services.retain(|name, _| selected.contains(name));
     let StackSpec { services, networks, volumes, secrets, configs, .. } = &mut spec;
     let uses = |is_user: &dyn Fn(&ServiceSpec) -> bool| services.values().any(is_user);
     networks.retain(|key, _| {
@@ -33,11 +31,8 @@ pub fn select(mut spec: StackSpec, names: &[String]) -> Result<StackSpec, Failur
     });
     secrets.retain(|key, _| uses(&|service| service.secrets.iter().any(|file| file.source == *key)));
     configs.retain(|key, _| uses(&|service| service.configs.iter().any(|file| file.source == *key)));
-    // The server ends the backups of a volume that is neither listed nor mounted.
-    volumes.retain(|key, volume| {
-        let is_mounted_by_others = others.values().any(|service| mounts(service, key));
-        uses(&|service| mounts(service, key)) || (is_protected(volume) && !is_mounted_by_others)
-    });
+    // The server ends the backups of a volume that is neither listed nor mounted by a deployed service.
+    volumes.retain(|key, volume| is_protected(volume) || uses(&|service| mounts(service, key)));
     Ok(spec)
 }
 
@@ -105,9 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn the_resources_of_other_services_are_left_out_and_an_unmounted_volume_keeps_its_backups() {
+    fn the_resources_of_other_services_are_left_out_and_every_volume_keeps_its_backups() {
         let part = selected(&["web"]);
-        assert!(part.networks.keys().eq(["default"]) && part.volumes.keys().eq(["archive", "uploads"]), "{part:?}");
+        assert!(part.networks.keys().eq(["default"]), "{part:?}");
+        assert!(part.volumes.keys().eq(["archive", "data", "uploads"]), "{part:?}");
         assert!(part.secrets.keys().eq(["tls"]) && part.configs.is_empty(), "{part:?}");
     }
 }

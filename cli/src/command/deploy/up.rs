@@ -79,7 +79,7 @@ pub struct Args {
     /// Replace the containers of unchanged services too, without keeping the old ones
     #[arg(long, conflicts_with = "rollback")]
     pub force_recreate: bool,
-    /// Always pull images (sets `pull_policy: always` on every service)
+    /// Always pull images (sets `pull_policy: always` on every service); with service names, it requires --stack
     #[arg(short, long)]
     pub pull: bool,
     /// Number of containers to replace at a time (overrides `upgrade_strategy` of every service)
@@ -104,6 +104,13 @@ pub struct Args {
 
 /// The file is read first: what is wrong with it shows without a server.
 pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
+    // In Docker Compose, `-p NAME` names the project.
+    if args.pull && !args.services.is_empty() && args.files.stack.is_none() {
+        return Err(Failure::usage(
+            "`-p` is --pull, which needs a stack name if services are named; nothing was changed",
+        )
+        .advice("to name the stack, use --project-name (-s); to pull, run `remuda up --pull -s STACK SERVICE`"));
+    }
     let is_change = args.upgrade || args.force_upgrade || args.force_recreate;
     if !is_change && (args.confirm_upgrade || args.rollback) {
         return answer(&args, &Client::new(connection.connection()?)?).await;
@@ -160,10 +167,7 @@ fn load(args: &mut Args) -> Result<(StackSpec, Vec<Build>, Given), Failure> {
     compose_file::enable_services(&mut args.files, &args.services);
     let (mut spec, mut builds, files) = compose_file::load_whole(&args.files)?;
     if !args.services.is_empty() {
-        spec = selection::select(spec, &args.services).map_err(|failure| match args.pull {
-            true => failure.details(["`-p` is --pull; to name the stack, use --project-name".to_owned()]),
-            false => failure,
-        })?;
+        spec = selection::select(spec, &args.services)?;
         builds.retain(|build| spec.services.contains_key(&build.service));
         // The stored files must describe a deployment of the whole stack.
         args.no_source = true;
@@ -338,7 +342,12 @@ async fn answer(args: &Args, client: &Client) -> Outcome {
     if let Some(unknown) = args.services.iter().find(|typed| !known.contains(typed)) {
         return Err(name::unknown("service", unknown, known, "remuda services"));
     }
-    services.retain(|service| args.services.is_empty() || args.services.contains(&service.name));
+    let (services, others): (Vec<_>, Vec<_>) =
+        services.into_iter().partition(|service| args.services.is_empty() || args.services.contains(&service.name));
+    let waiting = upgraded::unconfirmed(&others, &stack);
+    if !waiting.is_empty() {
+        errln!("warning: other services of {stack} still wait for confirmation: {}", waiting.join(", "));
+    }
     let asked = if args.confirm_upgrade { upgraded::to_confirm } else { upgraded::to_take_back };
     let mut goals = Vec::new();
     for service in asked(&services, &stack)? {

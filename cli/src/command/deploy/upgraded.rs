@@ -17,6 +17,11 @@ pub fn to_confirm<'a>(services: &'a [Service], stack: &str) -> Result<Vec<&'a Se
     }
 }
 
+/// The names of the services that keep their old containers until a confirmation or a rollback.
+pub fn unconfirmed<'a>(services: &'a [Service], stack: &str) -> Vec<&'a str> {
+    changes(services, stack).filter(|(_, change)| change.keeps_old).map(|(service, _)| service.name.as_str()).collect()
+}
+
 fn not_done(service: &Service, change: &Change) -> Failure {
     let (stack, path) = (&service.stack, format!("{}/{}", service.stack, service.name));
     if change.state == ChangeState::Paused {
@@ -79,6 +84,13 @@ mod tests {
         // Another change is nobody's upgrade.
         assert_eq!(confirm(service("web", Some((ChangeState::Updating, false)))), "db");
         assert!(said(to_confirm(&[service("web", None)], "shop")).contains("stack `shop` has no upgrade to confirm"));
+    }
+
+    #[test]
+    fn only_upgrades_wait_for_confirmation() {
+        let updating = service("api", Some((ChangeState::Updating, false)));
+        let services = [updating, service("db", Some((ChangeState::Upgraded, true))), service("web", None)];
+        assert_eq!(unconfirmed(&services, "shop"), ["db"]);
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub struct Args {
 
 pub async fn run(args: Args, client: &Client) -> Outcome {
     let mut status: IngressStatus = client.get(&["ingress"]).await?;
-    if let Some(stack) = &stack_filter(args.stack, client).await? {
+    if let Some(stack) = &stack_filter(args.stack, |name, verb| name == verb, client).await? {
         client.get::<serde_json::Value>(&["stacks", stack]).await?;
         status.routes.retain(|route| route.service.split('/').next() == Some(stack));
     }

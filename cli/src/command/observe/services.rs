@@ -32,7 +32,7 @@ pub struct StacksArgs {
 }
 
 pub async fn services(args: ServicesArgs, client: &Client) -> Outcome {
-    let stack = stack_filter(args.stack, client).await?;
+    let stack = stack_filter(args.stack, |name, verb| name.to_ascii_lowercase().starts_with(verb), client).await?;
     let services = chosen(stack.as_deref(), client).await?;
     let path = |service: &Service| format!("{}/{}", service.stack, service.name);
     let paths: HashSet<String> = services.iter().map(path).collect();
@@ -46,11 +46,15 @@ pub async fn services(args: ServicesArgs, client: &Client) -> Outcome {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The `STACK` argument of a listing. `ls` and `list` are the verb instead, unless they select a stack.
-pub async fn stack_filter(typed: Option<String>, client: &Client) -> Result<Option<String>, Failure> {
+/// The `STACK` argument of a listing. `ls` and `list` are the verb instead, unless `selects(name, verb)` for a stack.
+pub async fn stack_filter(
+    typed: Option<String>,
+    selects: fn(&str, &str) -> bool,
+    client: &Client,
+) -> Result<Option<String>, Failure> {
     let Some(verb) = typed.as_deref().filter(|typed| matches!(*typed, "ls" | "list")) else { return Ok(typed) };
     let stacks: Vec<Stack> = client.get(&["stacks"]).await?;
-    let is_stack = stacks.iter().any(|stack| stack.name.to_ascii_lowercase().starts_with(verb));
+    let is_stack = stacks.iter().any(|stack| selects(&stack.name, verb));
     Ok(typed.filter(|_| is_stack))
 }
 

@@ -25,7 +25,8 @@ impl Project {
             "name: shop
 services:
   db: {{command: [db, {version}]}}
-  debug: {{command: [debug, {version}], profiles: [tools]}}
+  debug: {{command: [debug, {version}], profiles: [tools], depends_on: {{trace: {{condition: service_started, required: false}}}}}}
+  trace: {{command: [trace, {version}], profiles: [tracing]}}
   web: {{command: [web, {version}], depends_on: [db]}}
   worker: {{command: [worker, {version}]}}
 "
@@ -71,7 +72,8 @@ fn up_deploys_the_named_services_and_their_dependencies_and_leaves_the_others() 
     assert_eq!(project.out("up -d debug"), "debug: created\n");
 
     project.assert_fails("up -d wbe", 1, "has no service `wbe`");
-    project.assert_fails("up -d -p shop", 1, "use --project-name");
+    project.assert_fails("up -d -p web", 2, "use --project-name");
+    project.assert_fails("up -d -p -s shop wbe", 1, "has no service `wbe`");
     project.assert_fails("up -d --prune web", 2, "cannot be used with");
     project.assert_fails("up -d --force-upgrade web", 2, "also forced on db");
     project.assert_fails("up -c wbe", 1, "there is no service `wbe`");
@@ -107,9 +109,14 @@ fn a_bare_name_is_a_service_of_the_project_unless_it_selects_something_else() {
 #[test]
 fn down_removes_the_stack_of_the_project_only_after_a_confirmation() {
     let project = Project::new();
-    project.assert_fails("down --yes", 1, "`shop`");
+    project.assert_fails("down -f compose.yaml --yes", 1, "`shop`");
     project.out("up -d");
-    project.assert_fails("down", 1, "confirm with --yes");
+    project.assert_fails("down --yes", 2, "name the stack");
+    project.assert_fails("down -f compose.yaml", 1, "confirm with --yes");
+    for (name, code) in [("", 2), ("shop", 1)] {
+        let output = project.command("down").env("COMPOSE_PROJECT_NAME", name).stdin(Stdio::null()).output();
+        assert_eq!(said(output.expect("remuda starts")).code, code, "{name}");
+    }
     project.assert_fails("down --project-name shop web", 2, "named twice");
     project.assert_fails("--project-name shop down web", 2, "named twice");
     project.assert_fails("down -f compose.yaml shop", 2, "cannot be used with");
@@ -120,7 +127,7 @@ fn down_removes_the_stack_of_the_project_only_after_a_confirmation() {
     assert_eq!(project.out("stacks -q"), "shop\n");
 
     assert_eq!(run_on_terminal(project.command("down"), "y\n").0, 0);
-    for line in ["down --yes", "down --project-name shop"] {
+    for line in ["down -f compose.yaml --yes", "down --project-name shop"] {
         assert_eq!(project.out("stacks -q"), "");
         project.out("up -d");
         project.out(line);

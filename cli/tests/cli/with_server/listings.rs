@@ -61,6 +61,7 @@ fn a_stack_that_ls_selects_wins_over_the_verb() {
     deploy(&fleet, "front");
     fleet.done(&["up", "-d", "-f", &fleet.shop(1), "-s", "lsp"]);
     assert_eq!(fleet.done(&["services", "ls", "-q"]).out, "lsp/web\n");
+    assert_eq!(fleet.done(&["routes", "ls"]).out, fleet.done(&["routes"]).out);
 }
 
 #[test]

@@ -45,6 +45,8 @@ pub(crate) struct Context<'a> {
     pub ports_left: usize,
     /// Services none of whose profiles is active.
     pub left_out: BTreeSet<String>,
+    /// The profiles of the services in `left_out`.
+    pub inactive_profiles: BTreeMap<String, Vec<String>>,
     /// Targets of the mounts of the service that is being read, with the lines they are at.
     pub mounted: HashMap<String, Span>,
     pub references: References,
@@ -185,6 +187,7 @@ impl<'a> Context<'a> {
             bytes_left: EXPANDED_MAX_BYTES,
             ports_left: PORTS_MAX,
             left_out: BTreeSet::new(),
+            inactive_profiles: BTreeMap::new(),
             mounted: HashMap::new(),
             references: References::default(),
             contents: Vec::new(),

@@ -40,5 +40,6 @@ pub(crate) fn is_active(service: &Field, context: &mut Context) -> bool {
     let message = "services with no active profile are not deployed: enable a profile with `--profile`";
     context.report.notice(profiles.key_place(), message.to_owned());
     context.left_out.insert(service.key().to_owned());
+    context.inactive_profiles.insert(service.key().to_owned(), names.into_iter().map(str::to_owned).collect());
     false
 }
