@@ -19,6 +19,7 @@ mod dataplane;
 mod encryption;
 mod external_dns;
 pub mod facts;
+mod forwarders;
 pub mod freshness;
 mod handles;
 pub mod hollow;
@@ -44,6 +45,7 @@ pub mod telemetry;
 mod upkeep;
 
 pub use agent::{enroll, enroll_with_warnings, run, run_with_extra};
+pub use forwarders::run_relay;
 pub use ingress::run_proxy;
 pub use keeper_process::run_keeper;
 pub use names::keeper;

@@ -35,7 +35,7 @@ use crate::runner::{NetlinkEvents, Next, PinEvents, Runner, Schedule};
 use crate::runtime::{self, Engine};
 use crate::source::{Assignments, stored};
 use crate::upkeep::{dns, floating, heap, kernel, native, network, path_mtu, private_network};
-use crate::{admin, cni, images, ingress, peers, see, telemetry};
+use crate::{admin, cni, forwarders, images, ingress, peers, see, telemetry};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -108,6 +108,7 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     start_dataplane(runner, agent, &network);
     let connections = start_connections(runner, agent);
     start_cni(runner, agent, cni);
+    start_forwarders(runner, agent);
 
     let is_in_fleet = identity.is_some() || cluster.is_some();
     let (encryptor, reports) = Encryptor::new(data_dir.clone(), parts.dataplane(), problems.clone());
@@ -212,6 +213,13 @@ fn start_cni(runner: &mut Runner, agent: &Agent, plugin: Option<cni::Cni>) {
     let (server, repair) = plugin.map(|plugin| plugin.into_tasks(agent)).unzip();
     runner.task("CNI socket").stores(&[remuda_cni::message::SOCKET, remuda_cni::store::DIRECTORY]).run_if(server);
     runner.task("CNI repair").repeat_if(repair, Schedule::every(2 * SECOND));
+}
+
+fn start_forwarders(runner: &mut Runner, agent: &Agent) {
+    let swarm = || agent.identity.as_ref().and_then(|_| agent.parts.runtimes.swarm());
+    let relays = swarm().map(|swarm| forwarders::Relays::new(swarm, &agent.options.data_dir, agent.shown.clone()));
+    let schedule = Schedule::on(swarm().map(forwarders::Starts::new));
+    runner.task("Swarm forwarders").stores(&[forwarders::DIRECTORY]).repeat_if(relays, schedule);
 }
 
 fn start_gossip(runner: &mut Runner, agent: &Agent, network: watch::Receiver<Network>) {

@@ -67,6 +67,7 @@ use self::conntrack::reap::{self, Reaper};
 use self::error::Attempt;
 pub use self::error::KernelError;
 pub use self::firewall::firewalld;
+pub use self::firewall::intercept::intercept_tcp;
 pub use self::host::cgroup::use_cgroup_root_of_init;
 use self::host::endpoint;
 pub use self::host::endpoint::device_name;

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 pub(crate) use self::health::Health;
 pub(crate) use self::step::{Next, Outcome, Schedule, Step};
-pub(crate) use self::trigger::{NetlinkEvents, PinEvents};
+pub(crate) use self::trigger::{NetlinkEvents, PinEvents, Trigger};
 use crate::problems::Problems;
 
 /// A task that ends has usually lost its input to another one that failed. That one gets this long to be named first.

@@ -9,7 +9,8 @@ use remuda_api::encryption::Encryption;
 use remuda_api::environment::EnvironmentSettings;
 use remuda_api::image::ResolveImage;
 use remuda_api::network::Network;
-use remuda_api::resource::{Host, HostPatch, VolumeAdopt};
+use remuda_api::resource::{Host, HostPatch, Version, VolumeAdopt};
+use remuda_api::spec::DockerSocket;
 use remuda_api::swarm::SwarmNode;
 use remuda_client::client::{Client, Refusal};
 use remuda_client::common::failure::Failure;
@@ -37,11 +38,14 @@ async fn find<T: DeserializeOwned>(client: &Client, path: &[&str]) -> Result<Opt
 
 pub async fn read(client: &Client, swarm: &Snapshot) -> Result<Fleet, Failure> {
     let settings: EnvironmentSettings = client.get(&["environment"]).await?;
+    let version: Version = client.get(&["version"]).await?;
     let mut fleet = Fleet {
         services: client.get(&["services"]).await?,
         containers: client.get(&["containers"]).await?,
         secrets: client.get::<Vec<Blob>>(&["secrets"]).await?.into_iter().map(|secret| secret.name).collect(),
         networks: client.get::<Vec<Network>>(&["networks"]).await?.into_iter().map(|network| network.name).collect(),
+        ignores_swarm_roles: ["0.1.", "0.2."].iter().any(|old| version.product.starts_with(old)),
+        has_read_only_socket: settings.docker_socket == DockerSocket::ReadOnly,
         is_encrypted: settings.encryption != Encryption::Off,
         ..Fleet::default()
     };

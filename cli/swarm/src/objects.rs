@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
-const NAMESPACE_LABEL: &str = "com.docker.stack.namespace";
+pub const NAMESPACE_LABEL: &str = "com.docker.stack.namespace";
 pub const CONTAINER: &str = "/TaskTemplate/ContainerSpec";
 
 #[derive(Clone, Debug, Default)]
@@ -13,6 +13,8 @@ pub struct Snapshot {
     pub nodes: Vec<Node>,
     pub services: Vec<Service>,
     pub tasks: Vec<Task>,
+    /// The tasks that stand in for imported services. They are not among the others.
+    pub forwarders: Vec<Task>,
     /// The attachments of standalone containers to networks, which Swarm stores as tasks.
     pub attachments: Vec<Task>,
     pub networks: Vec<Value>,
@@ -116,10 +118,15 @@ impl Service {
         self.spec["Mode"]["Replicated"]["Replicas"].as_u64()
     }
 
-    /// The IDs of its networks. `Networks` is their place before API 1.29.
-    pub fn network_targets(&self) -> impl Iterator<Item = &str> {
+    /// Its networks with its aliases. `Networks` is their place before API 1.29.
+    pub fn attachments(&self) -> &[Value] {
         let lists = [items(&self.spec["TaskTemplate"]["Networks"]), items(&self.spec["Networks"])];
-        lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default().iter().map(|one| text(&one["Target"]))
+        lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default()
+    }
+
+    /// The IDs of its networks.
+    pub fn network_targets(&self) -> impl Iterator<Item = &str> {
+        self.attachments().iter().map(|one| text(&one["Target"]))
     }
 }
 

@@ -1,9 +1,13 @@
 //! The plan of an import: what each stack becomes, what differs, and what blocks it.
 
 pub mod data;
+mod order;
 mod placement;
+mod proxy;
+mod remainder;
 mod resources;
 mod service;
+mod targets;
 #[cfg(test)]
 mod tests;
 pub mod undo;
@@ -20,7 +24,7 @@ use remuda_docker_api::import::Stacks;
 use serde::Serialize;
 
 use crate::objects::{Snapshot, text};
-use crate::record::{Kind, Phase, Record};
+use crate::record::{Kind, Phase, Record, Target};
 
 /// What the plan needs to know about the fleet.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +41,9 @@ pub struct Fleet {
     pub volumes: BTreeMap<String, VolumeDetails>,
     pub networks: BTreeSet<String>,
     pub is_encrypted: bool,
+    pub has_read_only_socket: bool,
+    /// The server is older than 0.3.0, so `node.role` would select its own hosts.
+    pub ignores_swarm_roles: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -61,8 +68,10 @@ pub enum State {
 pub struct Stack {
     pub name: String,
     pub state: State,
-    /// The other stacks that share a network or a volume with it, directly or through a third stack.
+    /// The other stacks of its group. They share a volume, or a network on which they may connect to each other.
     pub moves_with: BTreeSet<String>,
+    /// The stacks outside its group that it connects to, and that are therefore imported before it.
+    pub moves_after: BTreeSet<String>,
     pub services: Vec<Member>,
     pub differences: Vec<String>,
     pub blockers: Vec<String>,
@@ -72,6 +81,9 @@ pub struct Stack {
     pub configs: Vec<BlobCreate>,
     #[serde(skip)]
     pub(crate) needs: Needs,
+    /// The ports and sites that its import can affect.
+    #[serde(skip)]
+    pub(crate) targets: BTreeSet<Target>,
 }
 
 /// What the fleet must have before a stack starts. Keys and first fields are host names.
@@ -96,6 +108,8 @@ pub struct Member {
     /// The hosts of its tasks.
     pub hosts: Vec<String>,
     pub is_imported: bool,
+    /// Whether Swarm keeps tasks under its name, which forward connections to the fleet.
+    pub has_forwarder: bool,
     #[serde(skip)]
     pub(crate) swarm: crate::objects::Service,
     /// The record that it has, and the one that an import writes.
@@ -108,7 +122,7 @@ pub struct Member {
     pub(crate) tasks: Option<BTreeSet<String>>,
     /// The networks and volumes that tie it to other stacks.
     #[serde(skip)]
-    ties: BTreeSet<String>,
+    ties: BTreeSet<order::Tie>,
 }
 
 #[derive(Clone, Copy)]
@@ -151,7 +165,8 @@ impl Stack {
 }
 
 impl Plan {
-    pub(crate) fn new(context: Context) -> Plan {
+    /// The plan of all stacks. Naming one can let it move before the proxy on its network.
+    pub(crate) fn new(context: Context, named: &[String]) -> Plan {
         let (mut plan, mut translated, mut stacks) = (Plan::default(), Stacks::default(), BTreeMap::new());
         let mut services: Vec<_> = context.swarm.services.iter().collect();
         services.sort_by_key(|service| service.name());
@@ -163,9 +178,11 @@ impl Plan {
             }
         }
         plan.stacks = stacks.into_values().collect();
+        order::decide(context, named, &mut plan.stacks);
         for stack in &mut plan.stacks {
             stack.spec = translated.specs.remove(&stack.name).unwrap_or_default();
             resources::add(context, stack);
+            stack.targets = targets::of(context, stack);
             let has_record = stack.services.iter().any(|member| member.phase().is_some_and(|it| it != Phase::Imported));
             stack.state = match stack.services.iter().all(|member| member.is_imported) {
                 _ if has_record => State::InProgress,
@@ -174,28 +191,28 @@ impl Plan {
             };
         }
         data::adopt_volumes(context, &mut plan.stacks);
-        plan.group();
         plan.unreadable_secrets = resources::unreadable_secrets(context);
-        plan.notes.extend(notes(context));
+        plan.notes.extend(notes(context).into_iter().chain(remainder::notes(context.swarm)));
         plan
     }
 
-    fn group(&mut self) {
-        let mut groups: Vec<(BTreeSet<String>, BTreeSet<String>)> = Vec::new();
-        for stack in &self.stacks {
-            let mut ties: BTreeSet<String> = stack.services.iter().flat_map(|member| member.ties.clone()).collect();
-            let mut names = BTreeSet::from([stack.name.clone()]);
-            let joined: Vec<_> = groups.extract_if(.., |(_, other)| !other.is_disjoint(&ties)).collect();
-            for (other_names, other_ties) in joined {
-                names.extend(other_names);
-                ties.extend(other_ties);
-            }
-            groups.push((names, ties));
-        }
-        for stack in &mut self.stacks {
-            let group = groups.iter().filter(|(names, _)| names.contains(&stack.name)).flat_map(|(names, _)| names);
-            stack.moves_with = group.filter(|name| **name != stack.name).cloned().collect();
-        }
+    /// The named stacks with those that must be imported first. No name stands for all.
+    pub(crate) fn with_servers(&self, names: &[String]) -> Vec<String> {
+        let is_needed =
+            |one: &Stack, named: &Stack| named.moves_after.contains(&one.name) && one.state != State::Imported;
+        self.extended(names, is_needed)
+    }
+
+    /// The named stacks with those that must return to Swarm first. No name stands for all.
+    pub(crate) fn with_clients(&self, names: &[String]) -> Vec<String> {
+        let has_moved = |stack: &Stack| stack.services.iter().any(|member| member.stored.is_some());
+        self.extended(names, |one, named| one.moves_after.contains(&named.name) && has_moved(named) && has_moved(one))
+    }
+
+    fn extended(&self, names: &[String], is_needed: impl Fn(&Stack, &Stack) -> bool) -> Vec<String> {
+        let named = || self.stacks.iter().filter(|stack| names.contains(&stack.name));
+        let needed = self.stacks.iter().filter(|one| named().any(|named| is_needed(one, named)));
+        names.iter().cloned().chain(needed.map(|stack| stack.name.clone())).collect()
     }
 
     /// Keeps the named stacks and those that move with them. No name keeps all. The error is an unknown name.
@@ -208,10 +225,13 @@ impl Plan {
         Ok(())
     }
 
-    /// The first stack of each group.
+    /// The first stack of each group, in the order of their import.
     pub(crate) fn groups(&self) -> Vec<String> {
         let is_first = |stack: &&Stack| stack.moves_with.first().is_none_or(|other| *other > stack.name);
-        self.stacks.iter().filter(is_first).map(|stack| stack.name.clone()).collect()
+        let mut first: Vec<&Stack> = self.stacks.iter().filter(is_first).collect();
+        // `moves_after` is transitive, so a stack has more entries than each stack that it names.
+        first.sort_by_key(|stack| stack.moves_after.len());
+        first.into_iter().map(|stack| stack.name.clone()).collect()
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {

@@ -3,7 +3,10 @@
 //! A change of service labels restarts no task. Swarm's version index makes each write conditional.
 
 use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
 
+pub use remuda_api::swarm::ORIGIN_LABEL;
 use remuda_api::swarm::SwarmVolume;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -11,8 +14,6 @@ use serde_json::{Value, json};
 use crate::objects::{CONTAINER, Service, items};
 
 pub const LABEL: &str = "io.remuda.import";
-/// On a service of the fleet: the ID of the Swarm service that it replaces.
-pub const ORIGIN_LABEL: &str = "io.remuda.swarm-service";
 /// No node meets it, so a later `docker service scale` starts no second writer.
 const PARKED: &str = "node.id==imported-by-remuda";
 
@@ -25,7 +26,7 @@ pub enum Kind {
     Stateless,
     /// It must never run in both: it has data, uses the host's network or has a schedule.
     Stateful,
-    /// It has run to completion. Any update makes Swarm run a job again, so it gets no record and is created stopped.
+    /// It has run to completion. Any update makes Swarm run a job again, so it gets no record and is not run.
     Finished,
 }
 
@@ -55,6 +56,42 @@ pub struct Record {
     /// The volumes whose data is on the nodes, and the container paths of the others.
     pub volumes: Vec<Volume>,
     pub shared_targets: BTreeSet<String>,
+    /// What Swarm runs in its place once it has stopped there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forwarder: Option<Forwarder>,
+    /// What answered before the import of its group. One service of the group stores it, until the import has ended.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub answered: BTreeSet<Target>,
+}
+
+/// The tasks through which Swarm's other services reach an imported one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forwarder {
+    /// `STACK/SERVICE` in the fleet.
+    pub service: String,
+    /// The nodes that have no agent.
+    pub excluded_nodes: Vec<String>,
+}
+
+/// A published TCP port of a host, or a site that a proxy serves there.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Target {
+    pub address: SocketAddr,
+    pub site: Option<Site>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Site {
+    pub host: String,
+    pub path: String,
+    pub is_tls: bool,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(Site { host, path, is_tls }) = &self.site else { return write!(f, "port {}", self.address) };
+        write!(f, "{}://{host}{path} at {}", if *is_tls { "https" } else { "http" }, self.address)
+    }
 }
 
 /// A volume that a task had on its node.

@@ -97,10 +97,18 @@ impl Run<'_> {
     pub async fn release(&self, phase: Option<Phase>) -> Result<(), Error> {
         for member in self.recorded() {
             let change = |record: Record, spec: &mut Value| match phase {
-                Some(phase) => Record { phase, ..record }.write(spec),
+                Some(phase) => Record { phase, answered: BTreeSet::new(), ..record }.write(spec),
                 None => record::forget(spec),
             };
             self.edit(member, change).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores each spec again, so that `docker service rollback` cannot return to the one that runs tasks.
+    pub async fn overwrite_previous_specs(&self) -> Result<(), Error> {
+        for member in self.recorded() {
+            self.edit(member, |_, _| {}).await?;
         }
         Ok(())
     }
@@ -155,7 +163,12 @@ impl Run<'_> {
             let Some((action, positions)) = next(&observed.group, paused) else { return Ok(()) };
             let members: Vec<&Member> = positions.iter().map(|at| self.members[*at]).collect();
             if last.replace(action) != Some(action) {
-                errln!("{}", self.describe(action, &names(&members)));
+                // The handover of a service without ports only marks its import as unfinished.
+                let is_shown = |at: &&usize| !matches!(action, Action::Ports(_)) || observed.group[**at].has_ports;
+                let shown: Vec<&Member> = positions.iter().filter(is_shown).map(|at| self.members[*at]).collect();
+                if !shown.is_empty() {
+                    errln!("{}", self.describe(action, &names(&shown)));
+                }
                 since = Instant::now();
             } else if since.elapsed() > self.options.timeout {
                 return Err(self.timed_out(action, &members, &observed).into());
@@ -194,7 +207,8 @@ impl Run<'_> {
             let containers =
                 observed.containers.iter().filter(|one| one.stack == member.stack && one.service == member.service);
             details.extend(containers.filter_map(|one| Some(format!("{}: {}", one.name, one.reason.as_ref()?))));
-            let errors = observed.swarm.tasks_of(&member.swarm.id).map(|task| text(&task.status["Err"]));
+            let tasks = observed.swarm.tasks.iter().chain(&observed.swarm.forwarders);
+            let errors = tasks.filter(|task| task.service_id == member.swarm.id).map(|task| text(&task.status["Err"]));
             let errors: BTreeSet<&str> = errors.filter(|error| !error.is_empty()).collect();
             details.extend(errors.into_iter().map(|error| format!("{} in Swarm: {error}", member.name)));
         }
@@ -315,6 +329,8 @@ impl Run<'_> {
         };
         seen.is_parked = record::is_parked(&service.spec);
         seen.is_up_in_swarm = tasks().filter(|task| task.is_running()).count() >= expected;
+        let mut forwarders = swarm.forwarders.iter().filter(|task| task.service_id == service.id);
+        seen.lacks_forwarder = record.forwarder.is_some() && !forwarders.any(objects::Task::is_running);
         seen.has_swarm_containers = tasks().any(objects::Task::is_active);
         // Swarm can report a task as ended, or delete it, while its container is still stopping.
         if member.kind == Kind::Stateful && seen.is_parked && matches!(seen.ours, Ours::Absent | Ours::Stopped) {

@@ -12,6 +12,8 @@ pub struct Seen {
     pub has_health_check: bool,
     pub is_parked: bool,
     pub has_swarm_containers: bool,
+    /// It leaves a forwarder in Swarm, and none is running.
+    pub lacks_forwarder: bool,
     /// As many of Swarm's tasks are running as before the import.
     pub is_up_in_swarm: bool,
     pub ours: Ours,
@@ -112,6 +114,7 @@ pub fn import(group: &[Seen], paused: Paused) -> Option<Step> {
             (Action::Drain, &|one| !paused.has_drained && one.is_stateless() && !one.is_parked && one.has_ports),
             (Action::Park, &|one| one.is_stateless() && !one.is_parked),
             (Action::Wait("to stop in Swarm"), &|one| one.is_stateless() && one.has_swarm_containers),
+            (Action::Wait("to be forwarded from Swarm"), &|one| one.lacks_forwarder),
             (Action::Ports(None), &|one| one.ports.is_some()),
         ],
     )

@@ -7,12 +7,14 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
+use remuda_api::swarm::FORWARDER_IMAGE;
 use remuda_client::common::failure::{Context, Failure};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::UnixStream;
 
-use crate::objects::{Service, Snapshot, text};
+use crate::objects::{Service, Snapshot, Task, text};
+use crate::parked;
 
 /// A manager without a quorum does not answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,11 +76,14 @@ impl Swarm {
     pub(crate) async fn progress(&self, ids: &[&str]) -> Result<Snapshot, Failure> {
         // Tasks are read last, so that a service that is seen as stopped has no task that is missing from the list.
         let nodes = self.get("/nodes").await?;
-        let services: Vec<Service> = self.get(&filtered("/services", "id", ids)).await?;
+        let mut services: Vec<Service> = self.get(&filtered("/services", "id", ids)).await?;
+        services.iter_mut().for_each(|service| parked::decode(&mut service.spec));
         // Docker rejects a task filter with a service that no longer exists.
         let found: Vec<&str> = services.iter().map(|one| one.id.as_str()).filter(|id| ids.contains(id)).collect();
-        let tasks = self.get(&filtered("/tasks", "service", &found)).await?;
-        Ok(Snapshot { nodes, services, tasks, ..Snapshot::default() })
+        let tasks: Vec<Task> = self.get(&filtered("/tasks", "service", &found)).await?;
+        let (forwarders, tasks) =
+            tasks.into_iter().partition(|it| it.spec["ContainerSpec"]["Image"] == FORWARDER_IMAGE);
+        Ok(Snapshot { nodes, services, tasks, forwarders, ..Snapshot::default() })
     }
 
     pub(crate) async fn snapshot(&self) -> Result<Snapshot, Failure> {
@@ -99,7 +104,9 @@ impl Swarm {
     }
 
     pub(crate) async fn service(&self, id: &str) -> Result<Service, Failure> {
-        self.get(&format!("/services/{id}")).await
+        let mut service: Service = self.get(&format!("/services/{id}")).await?;
+        parked::decode(&mut service.spec);
+        Ok(service)
     }
 
     /// Changes a service's spec, unless the service has changed since `edit` saw it.
@@ -113,7 +120,9 @@ impl Swarm {
             let service = self.service(id).await?;
             let path = format!("/services/{id}/update?version={}", service.version["Index"]);
             attempts += 1;
-            match self.request(Method::POST, &path, edit(&service)?.to_string().into_bytes()).await? {
+            let mut spec = edit(&service)?;
+            parked::encode(&mut spec);
+            match self.request(Method::POST, &path, spec.to_string().into_bytes()).await? {
                 Err(why) if why.contains("out of sequence") && attempts < UPDATE_ATTEMPTS_MAX => {}
                 answer => {
                     return Ok(answer.map(drop).cannot(format!("update the Swarm service {}", service.name()))?);

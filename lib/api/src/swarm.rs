@@ -9,6 +9,13 @@ use utoipa::ToSchema;
 pub const FEATURE: &str = "swarm-import";
 /// The replica number that stands for the one container of a global service on a host.
 pub const GLOBAL_REPLICA: u32 = 0;
+/// The image of a forwarder: a Swarm task whose connections an agent relays to an imported service. An agent provides it
+/// when [`SwarmPrepare::images`] names it. Swarm tries to pull every image, and no registry can listen on port 0.
+pub const FORWARDER_IMAGE: &str = "localhost:0/remuda-forwarder:1";
+/// The only program in [`FORWARDER_IMAGE`].
+pub const FORWARDER_PROGRAM: &str = "/hold";
+/// On the container of a forwarder: `STACK/SERVICE` of the imported service.
+pub const FORWARDER_LABEL: &str = "io.remuda.forward";
 
 /// The service label with the ID of the Swarm service that a service replaces. The server stores it beside the spec.
 pub const ORIGIN_LABEL: &str = "io.remuda.swarm-service";
@@ -37,7 +44,7 @@ pub enum Request {
 pub struct SwarmNode {
     /// Swarm's ID of the node. Empty if the engine is in no Swarm.
     pub node_id: String,
-    /// The tasks whose containers are running or paused.
+    /// The tasks whose containers are running or paused, except for forwarders.
     pub tasks: Vec<SwarmTask>,
     /// The tags of the engine's images.
     pub images: Vec<String>,

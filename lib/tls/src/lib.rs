@@ -1,5 +1,7 @@
 //! Verifies the certificate of a fleet's server, for agents, joining servers and the CLI. No system root is trusted.
 
+mod unverified;
+
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -8,6 +10,8 @@ use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
+
+pub use self::unverified::AcceptAny;
 
 /// Every server certificate of a fleet has this name, and no host's certificate has it.
 const SERVER_NAME: &str = "remuda-server";

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use remuda_routes::BackendTls;
+use remuda_tls::AcceptAny;
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -29,16 +29,13 @@ pub(crate) struct Connector {
     pub id: u128,
 }
 
-#[derive(Debug)]
-struct AcceptAny;
-
 impl Trust<'_> {
     pub(crate) fn new(source: &BackendTls) -> Result<Trust<'_>, String> {
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let builder = match &source.ca_pem {
             _ if source.insecure_skip_verify => {
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAny))
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAny::default()))
             }
             Some(pem) => builder.with_root_certificates(given_roots(pem).ok_or("the CA certificate is not valid")?),
             None => builder.with_root_certificates(system_roots().ok_or("the host has no CA certificates")?),
@@ -85,41 +82,4 @@ fn system_roots() -> Option<Arc<RootCertStore>> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     (!roots.is_empty()).then(|| ROOTS.get_or_init(|| Arc::new(roots)).clone())
-}
-
-/// Signatures are not checked either. They prove nothing about an unverified key, and checking them would reject the
-/// version 1 certificates that many appliances have.
-impl ServerCertVerifier for AcceptAny {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
-    }
 }

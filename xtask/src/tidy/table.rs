@@ -48,7 +48,10 @@ pub const CRATES: &[Crate] = &[
     },
     Crate { directory: "lib/policy", rule: Rule::Only(&["remuda-api", "ipnetwork"]) },
     Crate { directory: "lib/routes", rule: Rule::Own(&[], &["tokio", "hyper", "nix", "libc", "rand"]) },
-    Crate { directory: "proxy", rule: Rule::Own(&["remuda-load", "remuda-routes", "remuda-sys"], &["aya", "tonic"]) },
+    Crate {
+        directory: "proxy",
+        rule: Rule::Own(&["remuda-load", "remuda-routes", "remuda-sys", "remuda-tls"], &["aya", "tonic"]),
+    },
     Crate { directory: "dns", rule: Rule::Own(&["remuda-api", "remuda-abi"], &["aya", "tonic"]) },
     Crate {
         directory: "agent/model",
@@ -266,7 +269,13 @@ pub const CRATES: &[Crate] = &[
         rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-agent", "remuda-tls"], &[]),
     },
     Crate { directory: "cli/output", rule: Rule::Own(&["remuda-api", "remuda-compose", "remuda-client"], &[]) },
-    Crate { directory: "cli/swarm", rule: Rule::Own(&["remuda-api", "remuda-client", "remuda-docker-api"], &[]) },
+    Crate {
+        directory: "cli/swarm",
+        rule: Rule::Own(
+            &["remuda-api", "remuda-client", "remuda-docker-api", "remuda-output", "remuda-routes", "remuda-tls"],
+            &[],
+        ),
+    },
     Crate {
         directory: "cli",
         rule: Rule::Own(

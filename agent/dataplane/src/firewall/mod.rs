@@ -6,6 +6,7 @@
 
 mod command;
 pub mod firewalld;
+pub(crate) mod intercept;
 pub(crate) mod iptables;
 pub(crate) mod tables;
 

@@ -3,6 +3,7 @@
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptions, CreateImageOptions, ListImagesOptions, RemoveImageOptions};
 use futures::TryStreamExt;
+use remuda_api::swarm::FORWARDER_IMAGE;
 use std::sync::LazyLock;
 
 use super::engine::{CHANGE_LIMIT, Engine, EngineError, LOOK_LIMIT};
@@ -76,7 +77,7 @@ impl HoldImage {
 
     /// Every version of it; one that a container still needs stays.
     pub(super) async fn remove(engine: &Engine) -> Result<(), EngineError> {
-        let filters = [("reference".to_owned(), vec![REPOSITORY.to_owned()])];
+        let filters = [("reference".to_owned(), vec![REPOSITORY.to_owned(), FORWARDER_IMAGE.to_owned()])];
         let options = ListImagesOptions { filters: Some(filters.into()), ..ListImagesOptions::default() };
         let images = engine.ask(LOOK_LIMIT, |docker| async move { docker.list_images(Some(options)).await }).await?;
         for name in images.iter().flat_map(|image| &image.repo_tags) {

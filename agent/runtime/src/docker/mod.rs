@@ -74,7 +74,7 @@ use self::state::Kept;
 pub use self::storage::{ContainerInfo, Storage, VolumeInfo};
 use self::streams::{exec, logs};
 pub use self::suspension::Suspension;
-pub use self::swarm::Swarm;
+pub use self::swarm::{Forwarder, Swarm};
 use self::table::Table;
 #[cfg(test)]
 pub(super) use self::tests::spec as test_spec;

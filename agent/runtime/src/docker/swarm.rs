@@ -1,5 +1,7 @@
 //! The Swarm tasks on this engine, as `remuda swarm import` needs them. Their containers are only read.
 
+mod forwarders;
+
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,8 +13,9 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use remuda_api::blob::CONTENT_MAX_BYTES;
 use remuda_api::link::AnonymousVolume;
-use remuda_api::swarm::{Request, SwarmNode, SwarmPrepare, SwarmTask, SwarmVolume};
+use remuda_api::swarm::{FORWARDER_IMAGE, FORWARDER_LABEL, Request, SwarmNode, SwarmPrepare, SwarmTask, SwarmVolume};
 
+pub use self::forwarders::Forwarder;
 use super::engine::{EngineError, LOOK_LIMIT};
 use super::images::ImageRequest;
 use super::retention::is_generated_name;
@@ -54,6 +57,9 @@ impl Swarm {
         let mut node = SwarmNode::default();
         for container in self.containers(TASK_LABEL.to_owned()).await? {
             let label = |key: &str| container.labels.as_ref().and_then(|all| all.get(key)).cloned().unwrap_or_default();
+            if !label(FORWARDER_LABEL).is_empty() {
+                continue;
+            }
             let volumes = if tasks_only { Vec::new() } else { self.volumes(&container).await? };
             node.tasks.push(SwarmTask { id: label(TASK_LABEL), service_id: label(SERVICE_LABEL), volumes });
         }
@@ -94,7 +100,10 @@ impl Swarm {
     /// Returns the names of the anonymous volumes that now belong to replicas.
     async fn prepare(&self, SwarmPrepare { replicas, images }: SwarmPrepare) -> Result<Vec<String>, String> {
         for image in &images {
-            self.0.images.prefetch(ImageRequest { image, platform: "", pull: "" }).await?;
+            match image.as_str() {
+                FORWARDER_IMAGE => self.provide_forwarder_image().await.map_err(|error| error.to_string())?,
+                _ => self.0.images.prefetch(ImageRequest { image, platform: "", pull: "" }).await?,
+            }
         }
         let mut names = Vec::new();
         for (task, replica) in replicas {

@@ -14,6 +14,7 @@ use crate::client::connection::ConnectionArgs;
 use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
+use crate::output::confirm::Confirm;
 use crate::output::listing::{json, out, outln};
 use crate::output::yaml;
 
@@ -21,7 +22,7 @@ pub const EXAMPLES: &str = "Examples:
   remuda swarm import --plan             list what will differ and what blocks the import; needs no fleet
   remuda swarm import --export stacks    write stacks/NAME/compose.yaml for each stack
   remuda swarm import                    import all stacks, or continue an interrupted import
-  remuda swarm import blog               import one stack, and those that share a network or a volume with it
+  remuda swarm import blog               import one stack; its proxy can stay in Swarm
   remuda swarm import --undo blog        hand it back to Swarm
 
 Each node that runs a task must be a host of the fleet, and the import needs an administrator key. It reads secrets
@@ -47,6 +48,11 @@ pub struct Args {
     /// Undo even if Swarm would start on other data
     #[arg(long, requires = "undo")]
     force: bool,
+    /// Accept the import even if a port or site that answered before no longer does
+    #[arg(long, conflicts_with_all = ["plan", "export", "undo"])]
+    no_check: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     /// How long open connections may continue after their port has switched
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = quantity::duration)]
     drain: Duration,
@@ -72,8 +78,8 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
         return preview(&args, &swarm, client).await;
     }
     let client = client?;
-    let importer =
-        Importer::new(&swarm, &client, Options { drain: args.drain, timeout: args.timeout, force: args.force });
+    let options = Options { drain: args.drain, timeout: args.timeout, force: args.force };
+    let importer = Importer::new(&swarm, &client, options).confirming(args.confirm).checking(!args.no_check);
     match args.undo {
         true => importer.undo(&args.stacks).await?,
         false => importer.import(&args.stacks).await?,
@@ -114,29 +120,37 @@ async fn preview(args: &Args, swarm: &Swarm, client: Result<Client, Failure>) ->
 
 fn print(plan: &Plan) -> Result<(), Failure> {
     for stack in &plan.stacks {
-        let group =
-            plan.stacks.iter().filter(|other| other.name == stack.name || stack.moves_with.contains(&other.name));
+        let is_first = |other: &&Stack| stack.moves_after.contains(&other.name) && other.state != State::Imported;
+        let is_needed =
+            |other: &&Stack| other.name == stack.name || stack.moves_with.contains(&other.name) || is_first(other);
+        let group = plan.stacks.iter().filter(is_needed);
         let state = match stack.state {
             _ if group.flat_map(|other| &other.blockers).next().is_some() => "blocked",
             State::InSwarm => "ready",
             State::InProgress => "in progress",
             State::Imported => "imported",
         };
-        let others = stack.moves_with.iter().cloned().collect::<Vec<_>>().join(", ");
-        outln!("{}: {state}{}", stack.name, if others.is_empty() { others } else { format!(", moves with {others}") })?;
+        let moves = |how: &str, names: Vec<&str>| match names.is_empty() {
+            true => String::new(),
+            false => format!(", moves {how} {}", names.join(", ")),
+        };
+        let with = moves("with", stack.moves_with.iter().map(String::as_str).collect());
+        let after = moves("after", plan.stacks.iter().filter(is_first).map(|other| other.name.as_str()).collect());
+        outln!("{}: {state}{with}{after}", stack.name)?;
         let width = stack.services.iter().map(|member| member.name.len()).max().unwrap_or(0);
         for member in &stack.services {
             let how = match member.kind {
                 _ if member.is_imported => "imported",
                 Kind::Stateless => "starts beside Swarm's tasks",
                 Kind::Stateful => "stops in Swarm first",
-                Kind::Finished => "is created stopped",
+                Kind::Finished => "has run, and is imported as completed",
             };
             let hosts = Some(member.hosts.join(", ")).filter(|hosts| !hosts.is_empty() && !member.is_imported);
             outln!(
-                "  {:width$}  {how}{}",
+                "  {:width$}  {how}{}{}",
                 member.name,
-                hosts.map(|hosts| format!(" (on {hosts})")).unwrap_or_default()
+                hosts.map(|hosts| format!(" (on {hosts})")).unwrap_or_default(),
+                if member.has_forwarder { ", with a forwarder in Swarm" } else { "" }
             )?;
         }
         stack.differences.iter().try_for_each(|line| outln!("  differs: {line}"))?;

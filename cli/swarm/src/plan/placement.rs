@@ -14,7 +14,11 @@ use crate::objects::{Node, items, text};
 const HOSTNAME: &str = "node.hostname";
 
 pub fn translate(context: Context, member: &Member, spec: &mut ServiceSpec, stack: &mut Stack) {
-    label_roles(context, stack, spec.constraints.iter().any(|constraint| constraint.key == ROLE));
+    let uses_role = spec.constraints.iter().any(|constraint| constraint.key == ROLE);
+    if uses_role && context.fleet.is_some_and(|fleet| fleet.ignores_swarm_roles) {
+        stack.block(member, "the server is too old to keep the meaning of `node.role`: upgrade it first");
+    }
+    label_roles(context, stack, uses_role);
     for constraint in std::mem::take(&mut spec.constraints) {
         let nodes = |field: fn(&Node) -> &str| -> Vec<&Node> {
             context.swarm.nodes.iter().filter(|node| field(node).eq_ignore_ascii_case(&constraint.value)).collect()

@@ -108,10 +108,12 @@ fn networks(context: Context, stack: &mut Stack) {
         }
         let is_created =
             stack.spec.networks.values().any(|one| one.must_exist && one.external.as_deref() == Some(name));
-        let is_defined = |stack: &str| {
+        // A stack that moves separately may still be in Swarm.
+        let is_defined = |owner: &str| {
             let mut users =
                 context.swarm.services.iter().filter(|one| one.network_targets().any(|used| used == target));
-            users.any(|user| namespace(&user.spec) == Some(stack))
+            (owner == stack.name || stack.moves_with.contains(owner))
+                && users.any(|user| namespace(&user.spec) == Some(owner))
         };
         if is_created && !namespace(network).is_some_and(is_defined) {
             let internal = network["Internal"] == true;

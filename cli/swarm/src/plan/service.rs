@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use remuda_api::placement::ROLE;
 use remuda_api::resource::{Availability, HostState, ServiceState};
 use remuda_api::spec::{DockerSocket, NetworkMode, PublishMode, ServiceSpec};
 use remuda_docker_api::import::{self, Network, Stacks};
 use serde_json::Value;
 
-use super::{Context, Member, Stack, data, placement};
+use super::order::Tie;
+use super::{Context, Member, Stack, data, placement, proxy};
 use crate::objects::{CONTAINER, Service, Task, items, namespace, text};
 use crate::record::{self, Kind, ORIGIN_LABEL, Phase, Record};
 
@@ -45,14 +47,14 @@ fn plan(context: Context, member: &mut Member, translated: &mut Stacks, stack: &
     (member.kind, member.is_imported) = (member.record.kind, member.phase() == Some(Phase::Imported));
     let networks = networks(context, &service)?;
     let shared = networks.iter().filter(|network| network.name != "host");
-    member.ties.extend(shared.map(|network| format!("network {}", network.name)));
+    member.ties.extend(shared.map(|network| Tie::Network(network.name.clone())));
     for warning in translated.add(original(&service, member.stored.as_ref()), &networks)? {
         stack.differs(member, warning);
     }
     let Some(whole) = translated.specs.get_mut(&member.stack) else { return Ok(()) };
     let Some(spec) = whole.services.get_mut(&member.service) else { return Ok(()) };
     let named = spec.engine.mounts.iter().filter_map(|mount| Some((&mount.source, whole.volumes.get(&mount.source)?)));
-    member.ties.extend(named.map(|(key, volume)| format!("volume {}", volume.full_name(&member.stack, key))));
+    member.ties.extend(named.map(|(key, volume)| Tie::Volume(volume.full_name(&member.stack, key))));
 
     let ours = context.ours(member);
     let is_started = ours.is_some_and(|ours| ours.state != ServiceState::Inactive);
@@ -75,6 +77,7 @@ fn plan(context: Context, member: &mut Member, translated: &mut Stacks, stack: &
     }
     spec.start_on_create = member.kind != Kind::Finished;
     check_hosts(context, member, stack);
+    check_socket(context, member, spec, stack);
     placement::translate(context, member, spec, stack);
     differences(member, spec, stack);
     Ok(())
@@ -175,10 +178,13 @@ fn check_tasks(context: Context, member: &Member, spec: &ServiceSpec, stack: &mu
     let Record { replicas, running, .. } = member.record;
     let is_wanted = |task: &&Task| matches!(task.desired_state.as_str(), "running" | "ready" | "complete");
     let unfinished = context.swarm.tasks_of(&member.swarm.id).filter(is_wanted).filter(|task| task.is_active()).count();
+    let has_task_in = |state: &str| context.swarm.tasks_of(&member.swarm.id).any(|task| task.state() == state);
     let update = text(&member.swarm.update_status["State"]);
     if member.kind == Kind::Finished || spec.schedule.is_some() {
         if unfinished > 0 {
             stack.block(member, "it is a job that is running: wait until it has finished");
+        } else if member.kind == Kind::Finished && has_task_in("failed") && !has_task_in("complete") {
+            stack.block(member, "it is a job that has failed, and would count as completed: run it again or remove it");
         }
     } else if matches!(update, "updating" | "paused" | "rollback_started" | "rollback_paused") {
         stack.block(member, format!("its update is in the state `{update}`: finish it or roll it back"));
@@ -205,20 +211,35 @@ fn check_hosts(context: Context, member: &Member, stack: &mut Stack) {
     }
 }
 
+/// A host's engine does not know the fleet's services. The setting, unlike a change of the spec, also applies when the
+/// user deploys the original file.
+fn check_socket(context: Context, member: &Member, spec: &ServiceSpec, stack: &mut Stack) {
+    if !spec.engine.mounts.iter().any(DockerSocket::is_source_of) {
+        return;
+    }
+    let needs_manager = spec.constraints.iter().any(|it| it.key == ROLE && it.equal == (it.value == "manager"));
+    let watches = needs_manager || proxy::discovers_backends(&member.swarm);
+    let fix = "it watches Swarm through the engine's socket: run `remuda env set docker_socket=read-only` first";
+    match context.fleet.map(|fleet| fleet.has_read_only_socket) {
+        Some(true) => stack.differs(
+            member,
+            "its Docker socket becomes the fleet's read-only Swarm API, unless it is known to need its host's engine",
+        ),
+        Some(false) if watches => stack.block(member, fix),
+        None if watches => stack.differs(member, fix),
+        _ => stack.differs(member, "its Docker socket shows the containers of its host, but not the fleet's services"),
+    }
+}
+
 fn differences(member: &Member, spec: &ServiceSpec, stack: &mut Stack) {
     let is_unchecked = spec.healthcheck.is_none() && spec.ports.iter().any(|port| port.published.is_some());
     let all = [
-        (member.kind == Kind::Finished, "it has run, so it is created stopped; `remuda start` runs it again"),
+        (member.kind == Kind::Finished, "it has run, so it is imported as completed; `remuda restart` runs it again"),
         (
             member.kind == Kind::Stateless && is_unchecked,
             "its spec has no health check, so its ports may switch before it is ready",
         ),
         (spec.ports.iter().any(|port| port.auto_publish), "a port without a fixed number gets a new one"),
-        (
-            spec.engine.mounts.iter().any(DockerSocket::is_source_of),
-            "through the engine's socket it sees Swarm and not the fleet, unless the environment has \
-             `docker_socket=read-only` before the import",
-        ),
         (
             !member.record.can_return_volumes(),
             "Swarm cannot give each task its volumes again, so `--undo` needs `--force`",

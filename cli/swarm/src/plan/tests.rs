@@ -1,5 +1,7 @@
 //! Plans for small Swarms. The objects have the shape in which Docker Engine returns them.
 
+mod proxies;
+
 use remuda_api::resource::{ServiceState, VolumeState};
 use remuda_api::spec::{EndpointMode, ServiceSpec};
 use remuda_api::swarm::{SwarmTask, SwarmVolume};
@@ -66,7 +68,7 @@ fn add<'a>((swarm, fleet): &'a mut (Snapshot, Fleet), name: &str, nodes: &[&str]
 }
 
 fn plan((swarm, fleet): &(Snapshot, Fleet)) -> Plan {
-    Plan::new(Context { swarm, fleet: Some(fleet) })
+    Plan::new(Context { swarm, fleet: Some(fleet) }, &[])
 }
 
 fn spec<'a>(plan: &'a Plan, service: &str) -> &'a ServiceSpec {
@@ -122,16 +124,13 @@ fn constraints_on_swarms_nodes_select_the_same_machines() {
     let bind = json!({"Mounts": [{"Type": "bind", "Source": "/srv", "Target": "/srv"}]});
     add(&mut cluster, "shop_files", &["n2", "n3"], bind);
     let plan = plan(&cluster);
-    assert_eq!(
-        constraints(&plan, "web"),
-        ["node.hostname==h2", "node.hostname!=h3", "node.labels.swarm.manager!=true"]
-    );
+    assert_eq!(constraints(&plan, "web"), ["node.hostname==h2", "node.hostname!=h3", "node.role==worker"]);
     assert_eq!(constraints(&plan, "files"), ["node.labels.swarm.service.shop_files==true"]);
     let labelled = |key| plan.stacks[0].needs.labels.values().map(|all| all.contains_key(key)).collect::<Vec<_>>();
-    assert_eq!(
-        (labelled("swarm.manager"), labelled("swarm.service.shop_files")),
-        (vec![true, false, false], vec![false, true, true])
-    );
+    assert_eq!(labelled("swarm.service.shop_files"), [false, true, true]);
+    assert_eq!([labelled("swarm.id"), labelled("swarm.hostname")], [[false, true, false], [false, false, true]]);
+    let roles = plan.stacks[0].needs.labels.values().filter_map(|all| all["swarm.manager"].as_deref());
+    assert_eq!(roles.collect::<Vec<_>>(), ["true", "false", "false"]);
 }
 
 #[test]
@@ -146,7 +145,7 @@ fn volumes_are_adopted_where_the_task_runs_and_never_mixed() {
     let mut spread = cluster();
     add(&mut spread, "shop_db", &["n2", "n3"], volumes());
     assert!(plan(&spread).blockers()[0].contains("h2, h3 each have their own data in volume shop_data"));
-    assert_eq!(Plan::new(Context { swarm: &spread.0, fleet: None }).blockers().len(), 1);
+    assert_eq!(Plan::new(Context { swarm: &spread.0, fleet: None }, &[]).blockers().len(), 1);
     spread.0.services[0].spec["Mode"] = json!({"Global": {}});
     let stack = &plan(&spread).stacks[0];
     assert_eq!((stack.blockers.len(), stack.needs.volumes.len()), (0, 0));
@@ -169,6 +168,17 @@ fn a_finished_job_does_not_run_again_and_its_secret_must_be_supplied() {
     let ready = plan(&cluster);
     assert_eq!((ready.stacks[0].services[0].kind, spec(&ready, "migrate").start_on_create), (Kind::Finished, false));
     assert_eq!(ready.blockers(), [""; 0]);
+}
+
+#[test]
+fn a_failed_job_blocks_and_so_does_a_role_on_an_old_server() {
+    let mut cluster = cluster();
+    add(&mut cluster, "shop_job", &["n1"], json!({}))["Mode"] = json!({"ReplicatedJob": {}});
+    add(&mut cluster, "shop_web", &["n1"], json!({}))["TaskTemplate"]["Placement"]["Constraints"] =
+        json!(["node.role == manager"]);
+    (cluster.0.tasks[0].status, cluster.1.ignores_swarm_roles) = (json!({"State": "failed"}), true);
+    let blockers = plan(&cluster).blockers();
+    assert!(matches!(&blockers[..], [job, web] if job.contains("failed") && web.contains("too old")), "{blockers:?}");
 }
 
 #[test]
@@ -253,7 +263,7 @@ fn a_host_name_in_a_mount_source_must_stay_the_same() {
     add(&mut cluster, "shop_db", &["n2"], mounts);
     let blockers = plan(&cluster).blockers().join("\n");
     assert!(blockers.contains("node node2 is host h2"), "{blockers}");
-    let unchecked = Plan::new(Context { swarm: &cluster.0, fleet: None });
+    let unchecked = Plan::new(Context { swarm: &cluster.0, fleet: None }, &[]);
     assert!(unchecked.stacks[0].differences.iter().any(|line| line.contains("same names")), "{unchecked:?}");
     assert_eq!(unchecked.blockers(), [""; 0]);
     cluster.1.nodes.get_mut("n2").unwrap().0.name = "node2".to_owned();

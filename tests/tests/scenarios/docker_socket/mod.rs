@@ -1,7 +1,7 @@
 //! The read-only Docker socket in real containers.
 
 mod corpus;
-mod support;
+pub(crate) mod support;
 mod tools;
 
 use remuda_lab::wait_for;
