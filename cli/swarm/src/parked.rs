@@ -36,7 +36,9 @@ pub fn encode(spec: &mut Value) {
         changes.extend(record.forwarder.iter().flat_map(|forwarder| forwarder_fields(spec, &record, forwarder)));
     } else if record.forwarder.is_some() && record.phase == Phase::Undoing {
         // The user's settings would pause or roll back if a task fails because its database has not returned yet.
-        changes.push(("/UpdateConfig".to_owned(), json!({"Parallelism": 0, "FailureAction": "continue"})));
+        let order = if record.kind == Kind::Stateless { "start-first" } else { "stop-first" };
+        let update = json!({"Parallelism": 0, "FailureAction": "continue", "Order": order});
+        changes.push(("/UpdateConfig".to_owned(), update));
     } else {
         return;
     }
@@ -139,9 +141,12 @@ mod tests {
         let mut spec = database(None);
         spec["UpdateConfig"] = json!({"Parallelism": 1, "FailureAction": "rollback"});
         let forwarder = Some(Forwarder { service: "shop/db".into(), excluded_nodes: Vec::new() });
-        Record { phase: Phase::Undoing, forwarder, ..Record::default() }.write(&mut spec);
+        Record { phase: Phase::Undoing, kind: Kind::Stateless, forwarder, ..Record::default() }.write(&mut spec);
         let stored = encoded(&spec);
-        assert_eq!(stored["UpdateConfig"], json!({"Parallelism": 0, "FailureAction": "continue"}));
+        assert_eq!(
+            stored["UpdateConfig"],
+            json!({"Parallelism": 0, "FailureAction": "continue", "Order": "start-first"})
+        );
         assert_eq!(stored["TaskTemplate"], spec["TaskTemplate"]);
     }
 

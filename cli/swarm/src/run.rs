@@ -245,6 +245,10 @@ impl Run<'_> {
                 members.iter().try_for_each(|member| require_planned_tasks(member, &observed.swarm))?;
                 for member in members {
                     self.edit(member, |_, spec| record::park(spec)).await?;
+                    if member.kind == Kind::Stateful {
+                        // From now on, `docker service rollback` must not start a second writer.
+                        self.edit(member, |_, _| {}).await?;
+                    }
                 }
             }
             Action::Restore => {

@@ -93,7 +93,10 @@ fn stacks_behind_proxy(
     }
     for member in users {
         let has_left_nothing = member.stored.as_ref().is_some_and(|record| record.forwarder.is_none());
-        if proxy::is_proxy(&member.swarm) || !proxy::can_be_forwarded(&member.swarm) || has_left_nothing {
+        if proxy::is_proxy(&member.swarm)
+            || !proxy::can_be_forwarded(&member.swarm, member.record.replicas)
+            || has_left_nothing
+        {
             apart.remove(&member.stack);
         }
     }

@@ -47,8 +47,9 @@ pub fn is_routed(service: &Service) -> bool {
 }
 
 /// A forwarder carries no UDP, and hides from the proxy which replica has a client's session.
-pub fn can_be_forwarded(service: &Service) -> bool {
-    let is_sticky = |key: &str| key.contains(".loadbalancer.sticky") && service.replicas() != Some(1);
+/// `replicas` is the count before the import, because a stopped service has none.
+pub fn can_be_forwarded(service: &Service, replicas: Option<u64>) -> bool {
+    let is_sticky = |key: &str| key.contains(".loadbalancer.sticky") && replicas != Some(1);
     !labels(&service.spec).keys().any(|key| key.starts_with("traefik.udp.") || is_sticky(&key.to_ascii_lowercase()))
 }
 

@@ -178,12 +178,13 @@ fn check_tasks(context: Context, member: &Member, spec: &ServiceSpec, stack: &mu
     let Record { replicas, running, .. } = member.record;
     let is_wanted = |task: &&Task| matches!(task.desired_state.as_str(), "running" | "ready" | "complete");
     let unfinished = context.swarm.tasks_of(&member.swarm.id).filter(is_wanted).filter(|task| task.is_active()).count();
-    let has_task_in = |state: &str| context.swarm.tasks_of(&member.swarm.id).any(|task| task.state() == state);
+    let newest = context.swarm.tasks_of(&member.swarm.id).max_by_key(|task| text(&task.status["Timestamp"]));
+    let has_failed = newest.is_some_and(|task| matches!(task.state(), "failed" | "rejected" | "pending"));
     let update = text(&member.swarm.update_status["State"]);
     if member.kind == Kind::Finished || spec.schedule.is_some() {
         if unfinished > 0 {
             stack.block(member, "it is a job that is running: wait until it has finished");
-        } else if member.kind == Kind::Finished && has_task_in("failed") && !has_task_in("complete") {
+        } else if member.kind == Kind::Finished && has_failed {
             stack.block(member, "it is a job that has failed, and would count as completed: run it again or remove it");
         }
     } else if matches!(update, "updating" | "paused" | "rollback_started" | "rollback_paused") {

@@ -8,6 +8,7 @@ use remuda_api::swarm::{SwarmTask, SwarmVolume};
 use serde_json::{Value, from_value, json};
 
 use super::*;
+use crate::objects::Task;
 use crate::record;
 
 const NAMESPACE: &str = "com.docker.stack.namespace";
@@ -176,7 +177,10 @@ fn a_failed_job_blocks_and_so_does_a_role_on_an_old_server() {
     add(&mut cluster, "shop_job", &["n1"], json!({}))["Mode"] = json!({"ReplicatedJob": {}});
     add(&mut cluster, "shop_web", &["n1"], json!({}))["TaskTemplate"]["Placement"]["Constraints"] =
         json!(["node.role == manager"]);
-    (cluster.0.tasks[0].status, cluster.1.ignores_swarm_roles) = (json!({"State": "failed"}), true);
+    cluster.0.tasks[0].status = json!({"State": "complete", "Timestamp": "2026-01-01T00:00:00Z"});
+    let status = json!({"State": "rejected", "Timestamp": "2026-01-02T00:00:00Z"});
+    cluster.0.tasks.push(Task { status, ..cluster.0.tasks[0].clone() });
+    cluster.1.ignores_swarm_roles = true;
     let blockers = plan(&cluster).blockers();
     assert!(matches!(&blockers[..], [job, web] if job.contains("failed") && web.contains("too old")), "{blockers:?}");
 }

@@ -75,7 +75,13 @@ fn replicas_with_sticky_sessions_move_with_the_proxy() {
         service.spec["Labels"]["traefik.http.services.s.loadBalancer.sticky.cookie"] = "true".into();
     }
     cluster.0.services[1].spec["Mode"]["Replicated"]["Replicas"] = 2.into();
-    assert_eq!(forwarded(&plan(&cluster)), ["blog_app"]);
+    let first = plan(&cluster);
+    assert_eq!(forwarded(&first), ["blog_app"]);
+    let single = first.members().find(|member| member.stack == "blog").unwrap();
+    let service = cluster.0.services.iter_mut().find(|service| service.id == single.swarm.id).unwrap();
+    single.record.write(&mut service.spec);
+    record::park(&mut service.spec);
+    assert_eq!(plan(&cluster).with_servers(&["blog".into()]), ["blog"]);
 }
 
 #[test]
