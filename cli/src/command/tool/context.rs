@@ -17,7 +17,7 @@ pub const EXAMPLES: &str = "Examples:
   remuda ps --context staging          use another context for one command
 
 Contexts are stored in $XDG_CONFIG_HOME/remuda (by default ~/.config/remuda). The connection flags and their
-REMUDA_* variables override a context. A context's key is sent only to the context's own address.";
+REMUDA_* variables override a context. A context's key is sent only to the servers of its fleet.";
 
 #[derive(clap::Subcommand)]
 pub enum Command {
