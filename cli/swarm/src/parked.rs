@@ -36,7 +36,9 @@ pub fn encode(spec: &mut Value) {
         changes.extend(record.forwarder.iter().flat_map(|forwarder| forwarder_fields(spec, &record, forwarder)));
     } else if record.forwarder.is_some() && record.phase == Phase::Undoing {
         // The user's settings would pause or roll back if a task fails because its database has not returned yet.
-        let order = if record.kind == Kind::Stateless { "start-first" } else { "stop-first" };
+        // With a limit per node, the forwarders can occupy every place in which a task could start.
+        let is_limited = spec["TaskTemplate"]["Placement"]["MaxReplicas"].as_u64().is_some_and(|limit| limit > 0);
+        let order = if record.kind == Kind::Stateless && !is_limited { "start-first" } else { "stop-first" };
         let update = json!({"Parallelism": 0, "FailureAction": "continue", "Order": order});
         changes.push(("/UpdateConfig".to_owned(), update));
     } else {
@@ -148,6 +150,8 @@ mod tests {
             json!({"Parallelism": 0, "FailureAction": "continue", "Order": "start-first"})
         );
         assert_eq!(stored["TaskTemplate"], spec["TaskTemplate"]);
+        spec["TaskTemplate"]["Placement"] = json!({"MaxReplicas": 1});
+        assert_eq!(encoded(&spec)["UpdateConfig"]["Order"], "stop-first");
     }
 
     #[test]
