@@ -124,7 +124,7 @@ fn stacks_move_one_at_a_time_and_the_other_sites_lose_no_request() -> Result<()>
         Ok((!String::from_utf8_lossy(&planned.stderr).contains("docker-proxy")).then_some(()))
     })?;
     visitors.during("the switch to the ingress", &SITES, || {
-        fleet.remuda(&["rm", "--yes", "--detach", "edge/traefik"])?;
+        fleet.remuda(&["rm", "--yes", "edge/traefik"])?;
         fleet.remuda(&enable).map(drop)
     })?;
 
