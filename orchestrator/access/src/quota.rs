@@ -2,6 +2,8 @@
 //!
 //! Use is computed from the declared scale, not from running containers, so a plan and a deployment get the same result.
 
+mod totals;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -94,8 +96,10 @@ pub fn describe(limits: &QuotaLimits) -> String {
 }
 
 /// Every limit that the change from `before` to `after` exceeds. Use that is above a limit may stay or shrink.
+///
+/// The built-in limits on the totals of an environment apply even if no quota is set.
 pub fn check(before: &State, after: &State) -> Vec<FieldError> {
-    let mut errors = Vec::new();
+    let mut errors = Vec::from_iter(totals::check(before, after));
     for (key, limits) in &after.access.quotas {
         let owner = match key.as_str() {
             ENVIRONMENT_QUOTA => format!("environment {}", after.fleet.environment),

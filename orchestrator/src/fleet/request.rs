@@ -36,7 +36,8 @@ pub(super) fn edit_as<T, E>(
 }
 
 impl Fleet {
-    /// Checks the ownership of every referenced object and the quotas. `stacks` is the limit of the change's author.
+    /// Checks the ownership of every referenced object, the quotas and the built-in limits on totals. `stacks` is the
+    /// limit of the change's author.
     ///
     /// [`Fleet::change`] calls it for every request. A handler calls it only for a dry run.
     pub(crate) fn admit<E>(

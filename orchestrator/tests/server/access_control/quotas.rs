@@ -73,3 +73,26 @@ async fn a_new_sidekick_counts_once_for_each_replica_of_its_primary() {
     let errors = messages(fleet.api.put_stack("shop", json!({"web": web, "logs": {"command": ["tail"]}})).await);
     assert_eq!(errors, ["stack shop would exceed its quota for containers: 10 requested in total, 0 in use, limit 9"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_built_in_limit_on_containers_applies_without_a_quota() {
+    let fleet = Fleet::start().await;
+    let api = &fleet.api;
+    let services: serde_json::Map<String, Value> = (0..30).map(|index| (format!("s{index}"), app(100_000))).collect();
+    for dry_run in [true, false] {
+        let body = json!({"spec": {"name": "large", "services": services}, "dry_run": dry_run});
+        let expected = "environment default would exceed the built-in limit for containers: 3000000 requested in total, \
+                        0 in use, limit 100000; lower `replicas` or the autoscaling maximum, or remove services";
+        assert_eq!(messages(api.send("PUT", "/v1/stacks/large", Some(body)).await), [expected]);
+    }
+    assert_eq!(api.send("GET", "/v1/stacks/large", None).await.0, 404);
+    api.up("shop", json!({"web": app(1), "worker": app(1)})).await;
+    let more = hook(api, "more", json!({"type": "scale", "replicas": 100_000})).await;
+    for response in [
+        api.send("POST", "/v1/scale", Some(json!({"services": {"shop/web": 100_000}}))).await,
+        trigger(api, &more, json!({})).await,
+    ] {
+        assert!(messages(response)[0].contains("100001 requested in total, 2 in use, limit 100000"));
+    }
+    assert_eq!(api.containers().await.len(), 2);
+}
