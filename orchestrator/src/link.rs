@@ -19,9 +19,9 @@ use remuda_api::event::EventKind;
 use remuda_api::link::docker_api::{ApiRequest, ApiResponse};
 use remuda_api::link::metadata::MetadataRequest;
 use remuda_api::link::{
-    Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
-    OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply, ResyncRequest, SERVICE,
-    SlowBackends, SlowBackendsRequest,
+    Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LINK_PROBLEM, LeaveReply,
+    LeaveRequest, Order, OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply,
+    ResyncRequest, SERVICE, SlowBackends, SlowBackendsRequest,
 };
 use remuda_api::resource::HostState;
 use remuda_decide::health;
@@ -51,6 +51,8 @@ pub use stubs::agent_link_server::{AgentLink, AgentLinkServer};
 const MESSAGE_MAX_BYTES: usize = 16 << 20;
 /// A session's first frame names its order at once.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
+/// An agent's first reports can still name the outage that has just ended. Storing that would start a generation.
+const RECONNECTION_TIME: Duration = Duration::from_secs(3);
 
 pub struct Link {
     docker_api: remuda_docker_api::relay::Relay,
@@ -120,7 +122,7 @@ impl AgentLink for Link {
         let mut reports = request.into_inner();
         let restart = fleet.streams.connect(node_id);
         fleet.liveness.connected(node_id);
-        let mut has_skipped = false;
+        let (mut has_skipped, opened) = (false, tokio::time::Instant::now());
         loop {
             let report = tokio::select! {
                 next = reports.message() => next?,
@@ -128,6 +130,9 @@ impl AgentLink for Link {
             };
             let Some(mut report) = report else { return Ok(Response::new(ReportEnd {})) };
             fleet.liveness.reported(node_id, &report);
+            if opened.elapsed() < RECONNECTION_TIME {
+                report.problems.retain(|problem| problem.split(':').next() != Some(LINK_PROBLEM));
+            }
             let state = fleet.state();
             fleet.connections.report(&state, node_id, &report.connections, fleet.now_ms());
             let has_news = fleet.memory.report_volumes(&state, &fleet.vault, node_id, &report);

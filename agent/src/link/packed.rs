@@ -1,22 +1,37 @@
 //! An update whose services and endpoints may be compressed ([`remuda_api::link::PACKED_FEATURE`]).
 
 use prost::bytes::{Buf, BufMut};
-use prost::encoding::{DecodeContext, WireType, bytes};
+use prost::encoding::{DecodeContext, WireType, bytes, message};
 use prost::{DecodeError, Message};
+use remuda_api::assignment::buckets::DigestChanges;
 use remuda_api::link::{Update, UpdateKind};
 
 const PACKED_TAG: u32 = 30;
+const DIGESTS_TAG: u32 = 31;
 
-/// On the wire, an [`Update`] with one more field.
+/// A message of the assignment stream.
+pub(crate) trait Received: Into<Update> {
+    /// None if the server sends no digests.
+    fn take_digests(&mut self) -> Option<DigestChanges>;
+}
+
+/// On the wire, an [`Update`] with two more fields.
 #[derive(Debug, Default)]
 pub struct Packed {
     update: Update,
     packed: Vec<u8>,
+    digests: Option<DigestChanges>,
+}
+
+impl Received for Packed {
+    fn take_digests(&mut self) -> Option<DigestChanges> {
+        self.digests.take()
+    }
 }
 
 impl From<Packed> for Update {
     /// A damaged field gives a delta that fits no generation, so the agent rejects it and asks for a full assignment.
-    fn from(Packed { mut update, packed }: Packed) -> Update {
+    fn from(Packed { mut update, packed, .. }: Packed) -> Update {
         let mut unpack = || update.merge(lz4_flex::block::decompress_size_prepended(&packed).ok()?.as_slice()).ok();
         if !packed.is_empty() && unpack().is_none() {
             tracing::warn!("cannot decompress an assignment");
@@ -35,20 +50,22 @@ impl Message for Packed {
         buf: &mut impl Buf,
         at: DecodeContext,
     ) -> Result<(), DecodeError> {
-        if tag == PACKED_TAG {
-            bytes::merge(kind, &mut self.packed, buf, at)
-        } else {
-            self.update.merge_field(tag, kind, buf, at)
+        match tag {
+            PACKED_TAG => bytes::merge(kind, &mut self.packed, buf, at),
+            DIGESTS_TAG => message::merge(kind, self.digests.get_or_insert_default(), buf, at),
+            _ => self.update.merge_field(tag, kind, buf, at),
         }
     }
 
     fn encode_raw(&self, buf: &mut impl BufMut) {
         self.update.encode_raw(buf);
         bytes::encode(PACKED_TAG, &self.packed, buf);
+        self.digests.iter().for_each(|digests| message::encode(DIGESTS_TAG, digests, buf));
     }
 
     fn encoded_len(&self) -> usize {
-        self.update.encoded_len() + bytes::encoded_len(PACKED_TAG, &self.packed)
+        let digests = self.digests.as_ref().map_or(0, |digests| message::encoded_len(DIGESTS_TAG, digests));
+        self.update.encoded_len() + bytes::encoded_len(PACKED_TAG, &self.packed) + digests
     }
 
     fn clear(&mut self) {
@@ -73,7 +90,7 @@ mod tests {
         });
         let rest = full(Assignment { services: Vec::new(), endpoints: Vec::new(), ..two_hosts() });
         let read = |packed: &[u8]| {
-            let sent = Packed { update: rest.clone(), packed: packed.to_vec() }.encode_to_vec();
+            let sent = Packed { update: rest.clone(), packed: packed.to_vec(), digests: None }.encode_to_vec();
             Update::from(Packed::decode(sent.as_slice()).unwrap())
         };
         let packed = lz4_flex::block::compress_prepend_size(&bulk.encode_to_vec());

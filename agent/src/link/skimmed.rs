@@ -5,6 +5,7 @@
 use prost::bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType, skip_field};
 use prost::{DecodeError, Message};
+use remuda_api::assignment::buckets::DigestChanges;
 use remuda_api::assignment::{Assignment, Delta};
 use remuda_api::link::{Update, UpdateKind};
 
@@ -18,10 +19,18 @@ pub struct Skimmed {
     full: Option<Rest<Assignment>>,
     #[prost(message, optional, tag = "2")]
     delta: Option<Rest<Delta>>,
+    #[prost(message, optional, tag = "31")]
+    digests: Option<DigestChanges>,
+}
+
+impl super::packed::Received for Skimmed {
+    fn take_digests(&mut self) -> Option<DigestChanges> {
+        self.digests.take()
+    }
 }
 
 impl From<Skimmed> for Update {
-    fn from(Skimmed { full, delta }: Skimmed) -> Update {
+    fn from(Skimmed { full, delta, .. }: Skimmed) -> Update {
         Update { kind: full.map(|rest| UpdateKind::Full(rest.0)).or(delta.map(|rest| UpdateKind::Delta(rest.0))) }
     }
 }

@@ -9,8 +9,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use remuda_api::assignment::buckets::{DigestChanges, Digests};
 use remuda_api::assignment::{Assignment, Delta};
-use remuda_api::link::{AssignRequest, HostFacts, RESYNC_HEADER, Update, UpdateKind};
+use remuda_api::link::{
+    AssignRequest, HostFacts, LINK_PROBLEM as ABOUT, RESYNC_HEADER, ResumeRequest, Update, UpdateKind,
+};
 use remuda_api::volume::task::VolumeTask;
 use tokio::sync::watch;
 use tracing::Instrument;
@@ -21,11 +24,10 @@ use super::volume_tasks::VolumeTasks;
 use super::{Assignments, Held, own, step};
 use crate::facts::Host;
 use crate::freshness::Freshness;
+use crate::link::packed::Received;
 use crate::link::{Identity, Patience, words};
 use crate::problems::Problems;
 use crate::runner::blocking;
-
-const ABOUT: &str = "orchestrator";
 
 /// Follows the stream until the receiver is dropped, beginning with what is stored here.
 ///
@@ -89,6 +91,8 @@ struct Stream {
     refused: u32,
     /// Of the same generation as the assignment in `send`.
     copies: Copies,
+    /// Of that assignment and its copies. They are not stored, because blobs are not.
+    digests: Digests,
     tasks: VolumeTasks,
     /// When the server last answered the copies, and its error, unless an update has arrived since.
     returned: Option<(Instant, Option<String>)>,
@@ -138,6 +142,7 @@ impl Stream {
             resync: false,
             refused: 0,
             copies: Copies::default(),
+            digests: Digests::default(),
             tasks: VolumeTasks::default(),
             returned: None,
         }
@@ -162,7 +167,7 @@ impl Stream {
                 }
                 Broken::Returned => tracing::info!("returned the copies of its records to the restored server"),
                 Broken::Chain(what) => {
-                    self.resync = true;
+                    (self.resync, self.digests) = (true, Digests::default());
                     self.problems.set("assignment stream", what);
                     match refused_wait(self.refused, rand::random_range(REFUSED_WAIT_MS)) {
                         Some(wait) => tokio::time::sleep(wait).await,
@@ -181,6 +186,7 @@ impl Stream {
         };
         self.host.refresh(&mut self.facts);
         let request = AssignRequest { held_generation, facts: Some(self.facts.clone()) };
+        let request = ResumeRequest::new(request, self.digests.clone());
         let mut client = self.identity.client();
         match self.is_played {
             true => self.read(client.assign_skimmed(request).await, patience).await,
@@ -188,7 +194,7 @@ impl Stream {
         }
     }
 
-    async fn read<U: Into<Update>>(
+    async fn read<U: Received>(
         &mut self,
         opened: tonic::Result<tonic::Response<tonic::Streaming<U>>>,
         patience: &mut Patience,
@@ -213,8 +219,9 @@ impl Stream {
                 }
             };
             match message {
-                Ok(Some(update)) => {
-                    if let Err(what) = self.take(update.into(), Instant::now()).await {
+                Ok(Some(mut update)) => {
+                    let changes = update.take_digests().unwrap_or_default();
+                    if let Err(what) = self.take(update.into(), &changes, Instant::now()).await {
                         return Broken::Chain(what);
                     }
                     patience.succeeded();
@@ -241,14 +248,21 @@ impl Stream {
     }
 
     /// `read_at`: when it was read.
-    async fn take(&mut self, mut update: Update, read_at: Instant) -> Result<(), String> {
+    async fn take(&mut self, mut update: Update, changes: &DigestChanges, read_at: Instant) -> Result<(), String> {
         if self.is_played {
             update.kind.iter_mut().for_each(|kind| own::reduce(kind, self.identity.node_id().into()));
         }
         let tasks = self.tasks.take(update.kind.as_mut());
         let (held, uplinks) = (self.held(), &self.host.uplinks.names);
         let (next, delta) = match update.kind {
-            Some(UpdateKind::Full(assignment)) => {
+            Some(UpdateKind::Full(mut assignment)) => {
+                match held.as_ref().filter(|_| changes.is_partial) {
+                    Some(held) => {
+                        let copies = self.copies.list();
+                        assignment.complete_from(Assignment { copies, ..held.told.assignment() }, changes);
+                    }
+                    None => self.digests = Digests::default(),
+                }
                 let mut assignment = full(held.as_deref(), assignment)?;
                 let (generation, copies) = (assignment.generation, Copies::take(&mut assignment));
                 let next = Held::whole(assignment, uplinks, true)
@@ -266,6 +280,7 @@ impl Stream {
             }
             None => return Ok(()), // a kind this version does not know
         };
+        self.digests.apply(changes);
         let is_stored = delta.is_some_and(|delta| self.add(&delta));
         (self.resync, self.refused, self.returned) = (false, 0, None);
         self.problems.clear("assignment stream");

@@ -9,6 +9,7 @@
 //! not start where we are.
 
 mod blob;
+pub mod buckets;
 mod check;
 mod cluster_names;
 mod container;

@@ -7,7 +7,7 @@
 //! | `Join` | unary [`JoinRequest`] -> [`Credentials`] | token secret, after the CA digest matched |
 //! | `Renew` | unary [`RenewRequest`] -> [`Credentials`] | own certificate, expired or not |
 //! | `Discover` | server stream [`discovery::DiscoverRequest`] -> [`discovery::Directory`] | own certificate, expired or not |
-//! | `Assign` | server stream [`AssignRequest`] -> [`Update`] | certificate |
+//! | `Assign` | server stream [`AssignRequest`] or [`ResumeRequest`] -> [`Update`] | certificate |
 //! | `Report` | client stream [`Report`] -> [`ReportEnd`] | certificate; each report renews the lease |
 //! | `Orders` | server stream [`OrdersRequest`] -> [`Order`] | certificate |
 //! | `SlowBackends` | server stream [`SlowBackendsRequest`] -> [`SlowBackends`] | certificate |
@@ -34,6 +34,7 @@ mod volumes;
 
 use serde::{Deserialize, Serialize};
 
+use crate::assignment::buckets::Digests;
 use crate::assignment::{Assignment, Delta};
 use crate::image::ImageStatus;
 use crate::tunnel::PeerPath;
@@ -58,6 +59,8 @@ pub const SERVICE: &str = "remuda.v1.AgentLink";
 pub const PACKED_FEATURE: &str = "packed-updates";
 /// In [`Report::problems`], followed by a colon: the host is shutting down, so no container may be placed on it.
 pub const SHUTDOWN_PROBLEM: &str = "shutdown";
+/// In [`Report::problems`], followed by a colon: the assignment stream is not open.
+pub const LINK_PROBLEM: &str = "orchestrator";
 /// Protocol version; one apart works in both orders.
 pub const PROTOCOL_VERSION: u32 = 1;
 /// How often an agent reports when nothing changes, milliseconds: four chances before suspect (2 s).
@@ -195,6 +198,25 @@ pub struct AssignRequest {
     pub held_generation: u64,
     #[prost(message, optional, tag = "2")]
     pub facts: Option<HostFacts>,
+}
+
+/// An [`AssignRequest`] with one more field, which released servers ignore.
+#[derive(Clone, PartialEq, prost::Message)]
+#[non_exhaustive]
+pub struct ResumeRequest {
+    #[prost(uint64, tag = "1")]
+    pub held_generation: u64,
+    #[prost(message, optional, tag = "2")]
+    pub facts: Option<HostFacts>,
+    /// Those of the host's assignment, or empty ones. If they are absent, updates have no digests either.
+    #[prost(message, optional, tag = "3")]
+    pub digests: Option<Digests>,
+}
+
+impl ResumeRequest {
+    pub fn new(AssignRequest { held_generation, facts }: AssignRequest, digests: Digests) -> ResumeRequest {
+        ResumeRequest { held_generation, facts, digests: Some(digests) }
+    }
 }
 
 /// One message of the assignment stream: the full set first, then deltas.

@@ -3,6 +3,7 @@
 
 mod affected;
 mod container;
+mod digests;
 mod encoded;
 mod hosts;
 pub mod ledger;
@@ -34,6 +35,7 @@ use crate::traffic::{adaptive, analysis, canary};
 pub use crate::state::TUNNEL_PORT;
 pub use container::body;
 pub(crate) use container::told;
+pub use digests::digest;
 pub use encoded::Encoded;
 pub use hosts::DNS_IP;
 use hosts::{fleet, nodes};

@@ -1,22 +1,28 @@
 //! When hosts are told. Every generation is a message to each of them, so a large fleet that changes fast could be sent more
 //! than server and links can carry; reports would wait behind it, hosts be suspected, and that be more to tell.
 
+mod buckets;
 pub mod copies;
 mod packed;
+mod transfers;
 mod volume_tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use remuda_api::assignment::Blob;
+use remuda_api::assignment::buckets::Digests;
 use remuda_api::blob::Content;
 use remuda_decide::publish::{Encoded, Ledger};
 use remuda_decide::state::State;
 use remuda_decide::volumes::operations::tasks::{self, Task};
+use remuda_ingress::delivery::{self, Bundle};
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
 use tokio::time::{Instant, sleep_until};
 
+use buckets::Held;
 use copies::{Copies, HostCopies};
 use remuda_storage::vault::Vault;
 
@@ -38,6 +44,38 @@ pub struct Publisher {
     published: Arc<Mutex<Published>>,
     /// When the next long message may go.
     turn: Mutex<Instant>,
+    transfers: transfers::Transfers,
+}
+
+/// How far an assignment stream has come.
+pub struct Position {
+    sent: Option<Sent>,
+    /// The digests of the assignment that the host had before this stream, until the first message.
+    returned: Option<Digests>,
+    /// None if the agent takes no digests.
+    held: Option<Held>,
+}
+
+impl Position {
+    /// The start of a stream, with the digests of its request.
+    pub fn start(digests: Option<Digests>) -> Position {
+        let held = digests.as_ref().map(|_| Held::default());
+        Position { sent: None, returned: digests.filter(|digests| *digests != Digests::default()), held }
+    }
+
+    /// The generation of the last message.
+    pub fn generation(&self) -> Option<u64> {
+        self.sent.as_ref().map(|sent| sent.generation)
+    }
+}
+
+/// A message without the proxy's configuration and without digests.
+struct Draft {
+    next: Sent,
+    message: Encoded,
+    digests: Digests,
+    /// It is a full assignment without the shared records that the host has.
+    is_partial: bool,
 }
 
 /// What an assignment stream has delivered so far.
@@ -48,7 +86,7 @@ pub struct Sent {
     /// Whether the last message was a full assignment.
     pub is_full: bool,
     /// The configuration of the host's ingress proxy.
-    pub ingress: Option<Arc<remuda_ingress::delivery::Bundle>>,
+    pub ingress: Option<Arc<Bundle>>,
 }
 
 struct Published {
@@ -79,7 +117,11 @@ impl Publisher {
             state: Arc::default(),
             until: Instant::now(),
         };
-        Publisher { published: Arc::new(Mutex::new(published)), turn: Mutex::new(Instant::now()) }
+        Publisher {
+            published: Arc::new(Mutex::new(published)),
+            turn: Mutex::new(Instant::now()),
+            transfers: Default::default(),
+        }
     }
 
     /// Returns when `generation` or a later one is what hosts are told; `latest` must have reached it.
@@ -116,14 +158,63 @@ impl Publisher {
     /// The generation reached and the message that leads there from `sent` (None: nothing), when it is that message's turn.
     /// None for a host that is not of the fleet.
     pub async fn tell(&self, node_id: u32, sent: Option<&Sent>, vault: &Vault) -> Option<(Sent, Encoded)> {
+        let Draft { next, message, .. } = self.draft(node_id, sent, None, vault).await?;
+        self.take_turn(message.own.len() + message.shared.len()).await;
+        Some((next, message))
+    }
+
+    /// As [`Publisher::tell`], with the configuration of the host's proxy, and with digests if the host has asked for them.
+    pub async fn next(
+        &self,
+        node_id: u32,
+        position: Position,
+        vault: &Vault,
+        ingress: impl Future<Output = Option<Arc<Bundle>>>,
+    ) -> Option<(Position, Encoded)> {
+        let Position { sent, returned, held } = position;
+        let slot = if sent.is_none() { Some(self.transfers.admit().await) } else { None };
+        let Draft { mut next, mut message, mut digests, is_partial } =
+            self.draft(node_id, sent.as_ref(), returned.as_ref(), vault).await?;
+        next.ingress = ingress.await;
+        let before = sent.as_ref().and_then(|sent| sent.ingress.as_deref());
+        let routes = delivery::update(next.is_full, before, next.ingress.as_deref());
+        if !routes.is_empty() {
+            message.own = [message.own, routes.into()].concat().into();
+        }
+        next.ingress.iter().for_each(|bundle| bundle.add_digests(&mut digests));
+        let held = held.map(|held| match returned {
+            Some(returned) if is_partial => Held::returned(returned),
+            _ if next.is_full => Held::default(),
+            _ => held,
+        });
+        let held = held.map(|held| held.next(digests, vault, is_partial, &mut message));
+        self.take_turn(message.own.len() + message.shared.len()).await;
+        if let Some(slot) = slot {
+            message.shared = slot.until_sent(message.shared);
+        }
+        Some((Position { sent: Some(next), returned: None, held }, message))
+    }
+
+    async fn draft(
+        &self,
+        node_id: u32,
+        sent: Option<&Sent>,
+        returned: Option<&Digests>,
+        vault: &Vault,
+    ) -> Option<Draft> {
         let held = sent.map(|sent| sent.generation);
         let mut published = self.published.lock().await;
         let Published { ledger, copies, volume_tasks, packed, state, .. } = &mut *published;
         state.nodes.get(&node_id)?;
-        let (generation, mut message) = ledger.tell(node_id, held, |blobs| vault.reveal(state, blobs));
+        let reveal = |blobs: &mut Vec<Blob>| vault.reveal(state, blobs);
+        let partial = returned.and_then(|returned| ledger.partial(node_id, returned, reveal));
+        let is_partial = partial.is_some();
+        let (generation, mut message) = partial.unwrap_or_else(|| ledger.tell(node_id, held, reveal));
         if state.has_feature(node_id, remuda_api::link::PACKED_FEATURE) {
             message.shared = packed.packed(message.shared);
         }
+        let mut digests = ledger.digests(node_id);
+        copies.add_digests(node_id, &mut digests);
         let (copies, is_full) = (copies.of_host(node_id), ledger.is_full(held));
         let volume_tasks = volume_tasks.get(&node_id).cloned().unwrap_or_default();
         let sent_tasks = sent.filter(|_| !is_full).map(|sent| sent.volume_tasks.as_slice());
@@ -135,8 +226,8 @@ impl Publisher {
         if !copies.is_empty() || before.is_some_and(|before| !before.is_empty()) {
             message.own = [message.own, copies::update(before, &copies)].concat().into();
         }
-        self.take_turn(message.own.len() + message.shared.len()).await;
-        Some((Sent { generation, copies, volume_tasks, is_full, ingress: None }, message))
+        let next = Sent { generation, copies, volume_tasks, is_full, ingress: None };
+        Some(Draft { next, message, digests, is_partial })
     }
 
     async fn take_turn(&self, bytes: usize) {

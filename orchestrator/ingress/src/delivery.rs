@@ -6,12 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use prost::Message;
+use remuda_api::assignment::buckets::{Bucketed, Digests};
 use remuda_api::assignment::{Assignment, Blob, Delta};
 use remuda_api::ingress::{BLOB_PREFIX, FEATURE};
 use remuda_api::link::{Update, UpdateKind};
+use remuda_decide::publish::digest;
 use remuda_decide::state::{Certificate, State};
 use remuda_routes::Settings;
 use remuda_routes::part::Part;
@@ -24,7 +26,7 @@ use crate::{index, outdated, service};
 
 /// The encoded parts, in a stable order. Successive bundles share those that did not change.
 #[derive(Default)]
-pub struct Bundle(Vec<Arc<Blob>>);
+pub struct Bundle(Vec<Arc<Blob>>, OnceLock<Digests>);
 
 /// Keeps the last bundle, which all hosts share, and encodes only the parts that change.
 #[derive(Default)]
@@ -82,7 +84,7 @@ impl Encoder {
         let bundles = [0, 1].map(|kind| {
             let routes = last.routes.values().map(|blobs| &blobs[kind]);
             let blobs = routes.chain([&last.settings]).chain(last.served.values().map(|(_, _, blob)| blob));
-            Arc::new(Bundle(blobs.cloned().collect()))
+            Arc::new(Bundle(blobs.cloned().collect(), OnceLock::new()))
         });
         last.bundles = Some((state.revision, bundles.clone()));
         bundles
@@ -158,6 +160,18 @@ impl Bundle {
     /// Each blob is a [`Part`] as JSON.
     pub fn blobs(&self) -> &[Arc<Blob>] {
         &self.0
+    }
+
+    /// Adds the digests of the blobs to their buckets.
+    pub fn add_digests(&self, digests: &mut Digests) {
+        let own = self.1.get_or_init(|| {
+            let mut own = Digests::default();
+            // Equal parts are one blob of the assignment.
+            let ids: BTreeSet<&String> = self.0.iter().map(|blob| &blob.id).collect();
+            ids.into_iter().for_each(|id| own.add(Blob::bucket_of(id), digest(id.as_bytes())));
+            own
+        });
+        Blob::BUCKETS.for_each(|bucket| digests.add(bucket, own.get(bucket)));
     }
 }
 

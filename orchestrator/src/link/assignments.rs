@@ -15,7 +15,8 @@ use http::header::CONTENT_TYPE;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use prost::Message;
-use remuda_api::link::AssignRequest;
+use remuda_api::assignment::buckets::Digests;
+use remuda_api::link::{AssignRequest, ResumeRequest};
 use remuda_decide::hosts::underlay;
 use remuda_decide::publish::Encoded;
 use remuda_decide::{report, restore};
@@ -24,14 +25,15 @@ use tonic::Status;
 use super::{MESSAGE_MAX_BYTES, Refusal, resync};
 use crate::fleet::Fleet;
 use crate::passwords;
-use crate::publisher::Sent;
+use crate::publisher::Position;
 
 /// The first byte before a message; its length follows, four bytes, big-endian.
 const NOT_COMPRESSED: u8 = 0;
 
 /// The call `Assign` of a host that has shown its certificate.
 pub(super) async fn answer(fleet: Arc<Fleet>, node_id: u32, request: Body) -> Result<Response, Status> {
-    let request = read(request).await?;
+    let ResumeRequest { held_generation, facts, digests, .. } = read(request).await?;
+    let request = AssignRequest { held_generation, facts };
     resync::admit(&fleet, node_id, &request).await?;
     let AssignRequest { held_generation, facts } = request;
     let is_ahead = fleet.is_newly_ahead(node_id, held_generation);
@@ -61,25 +63,28 @@ pub(super) async fn answer(fleet: Arc<Fleet>, node_id: u32, request: Body) -> Re
         return Err(Status::unavailable("the server has started a resync"));
     }
     fleet.note_served(node_id);
-    let messages = stream::try_unfold(None, move |sent| next(fleet.clone(), node_id, sent));
+    // After a restore, each copy must get a generation of the restored store.
+    let is_from_before = held_generation < fleet.state().restore.generation;
+    let start = Position::start(digests.map(|digests| if is_from_before { Digests::default() } else { digests }));
+    let messages = stream::try_unfold(start, move |position| next(fleet.clone(), node_id, position));
     let frames = messages.flat_map(|message| stream::iter(frames(message))).map(Ok::<_, Infallible>);
     Ok(([(CONTENT_TYPE, "application/grpc")], Body::new(StreamBody::new(frames))).into_response())
 }
 
-async fn read(request: Body) -> Result<AssignRequest, Status> {
+async fn read(request: Body) -> Result<ResumeRequest, Status> {
     let bytes = axum::body::to_bytes(request, MESSAGE_MAX_BYTES).await;
     let bytes = bytes.map_err(|error| Status::invalid_argument(error.to_string()))?;
     match bytes.split_first_chunk::<5>() {
         Some(([NOT_COMPRESSED, length @ ..], message)) if u32::from_be_bytes(*length) as usize == message.len() => {
-            AssignRequest::decode(message).map_err(|error| Status::invalid_argument(error.to_string()))
+            ResumeRequest::decode(message).map_err(|error| Status::invalid_argument(error.to_string()))
         }
         _ => Err(Status::invalid_argument("expected one uncompressed message")),
     }
 }
 
-/// The message that follows `sent`, and what the host has after it. Asked for when there is room for more.
-async fn next(fleet: Arc<Fleet>, node_id: u32, sent: Option<Sent>) -> Result<Option<(Encoded, Option<Sent>)>, Status> {
-    let wanted = sent.as_ref().map_or_else(|| fleet.state().revision, |sent| sent.generation + 1);
+/// The message that follows `position`, and what the host has after it. Asked for when there is room for more.
+async fn next(fleet: Arc<Fleet>, node_id: u32, position: Position) -> Result<Option<(Encoded, Position)>, Status> {
+    let wanted = position.generation().map_or_else(|| fleet.state().revision, |generation| generation + 1);
     if fleet.watch().wait_for(|state| state.revision >= wanted && !state.restore.is_waiting).await.is_err() {
         return Err(Status::unavailable("the server is stopping"));
     }
@@ -87,16 +92,8 @@ async fn next(fleet: Arc<Fleet>, node_id: u32, sent: Option<Sent>) -> Result<Opt
     let owner = fleet.clone();
     let encrypt = move |name: &str, bytes: &[u8]| owner.vault.seal_bytes(name, bytes);
     fleet.publisher.reach(wanted, latest, encrypt).await.map_err(|fault| Status::internal(fault.to_string()))?;
-    match fleet.publisher.tell(node_id, sent.as_ref(), &fleet.vault).await {
-        Some((mut next, mut message)) => {
-            next.ingress = crate::ingress::bundle(&fleet, node_id).await;
-            let before = sent.as_ref().and_then(|sent| sent.ingress.as_deref());
-            let routes = remuda_ingress::delivery::update(next.is_full, before, next.ingress.as_deref());
-            if !routes.is_empty() {
-                message.own = [message.own, routes.into()].concat().into();
-            }
-            Ok(Some((message, Some(next))))
-        }
+    match fleet.publisher.next(node_id, position, &fleet.vault, crate::ingress::bundle(&fleet, node_id)).await {
+        Some((next, message)) => Ok(Some((message, next))),
         None => Err(Status::permission_denied("this host was removed from the fleet")),
     }
 }
@@ -128,7 +125,8 @@ mod tests {
         let request = AssignRequest { held_generation: 7, facts: None };
         let message = request.encode_to_vec();
         let whole = [&[0, 0, 0, 0, message.len() as u8], &message[..]].concat();
-        assert_eq!(read(whole.clone().into()).await.expect("it is whole"), request);
+        let released = read(whole.clone().into()).await.expect("it is whole");
+        assert_eq!((released.held_generation, released.digests), (7, None));
         let cut = (0..whole.len()).map(|bytes| whole[..bytes].to_vec());
         let (compressed, no_message) = ([&[1], &whole[1..]].concat(), vec![0, 0, 0, 0, 1, 0xff]);
         for bad in cut.chain([whole.repeat(2), compressed, no_message, vec![0, 0xff, 0xff, 0xff, 0xff]]) {

@@ -72,6 +72,12 @@ impl Vault {
         pki::hex(hmac::sign(&self.keys().current.signing, format!("volume-grant/{copy}").as_bytes()).as_ref())
     }
 
+    /// A digest of `value` from which a host cannot guess it. It changes with the key.
+    pub fn mask(&self, value: u64) -> u64 {
+        let tag = hmac::sign(&self.keys().current.signing, format!("bucket-digest/{value}").as_bytes());
+        tag.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+
     pub fn of(key: &[u8; KEY_BYTES]) -> Vault {
         Vault::with(Keys::first(key))
     }

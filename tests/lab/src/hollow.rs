@@ -7,6 +7,7 @@ use crate::lab::{built, labs_dir};
 use crate::{Lab, process, wait_for};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
@@ -155,9 +156,20 @@ impl HollowFleet {
     /// Declares a stack of so many services, `s1`, `s2`, …, with so many containers each; returns when it is accepted.
     pub fn declare(&self, stack: &str, services: usize, replicas: usize) -> Result<()> {
         let service = |nth| format!("  s{nth}:\n    image: example/app:1\n    deploy: {{replicas: {replicas}}}\n");
+        self.deploy(stack, &format!("services:\n{}", (1..=services).map(service).collect::<String>()))
+    }
+
+    /// Returns when the server has accepted this Compose file.
+    pub fn deploy(&self, stack: &str, file: &str) -> Result<()> {
         let path = self.dir.join(format!("{stack}.yml"));
-        fs::write(&path, format!("services:\n{}", (1..=services).map(service).collect::<String>()))?;
+        fs::write(&path, file)?;
         self.remuda(&["up", "-d", "-f", &path.display().to_string(), "-s", stack]).map(drop)
+    }
+
+    /// The name and host of each container.
+    pub fn placements(&self) -> Result<BTreeSet<(String, String)>> {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        Ok(self.list(&["ps"])?.iter().map(|one| (text(&one["name"]), text(&one["host"]))).collect())
     }
 
     /// How many containers of all stacks run.

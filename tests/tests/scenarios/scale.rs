@@ -19,12 +19,7 @@ fn e36_a_restarted_server_has_its_hosts_back_and_what_lost_hosts_ran_runs_elsewh
     fleet.declare("many", hosts, REPLICAS).unwrap();
     fleet.wait_running(containers, LIMIT).unwrap();
     let generation = fleet.wait_in_sync(hosts, 0, LIMIT).unwrap();
-    let homes = |fleet: &HollowFleet| {
-        let mut homes: Vec<_> =
-            fleet.list(&["ps"]).unwrap().iter().map(|c| (c["name"].clone(), c["host"].clone())).collect();
-        homes.sort_by_key(|(name, _)| name.to_string());
-        homes
-    };
+    let homes = |fleet: &HollowFleet| fleet.placements().unwrap();
     let before = homes(&fleet);
 
     fleet.kill_server();
@@ -35,10 +30,28 @@ fn e36_a_restarted_server_has_its_hosts_back_and_what_lost_hosts_ran_runs_elsewh
     fleet.kill_player(2);
     fleet.wait_in_sync(staying.into(), generation, LIMIT).unwrap();
     fleet.wait_running(containers, LIMIT).unwrap();
-    let is_moved = |host: &serde_json::Value| host.as_str().is_some_and(|host| host.starts_with("p2-"));
+    let is_moved = |host: &str| host.starts_with("p2-");
     let after = homes(&fleet);
     for ((name, host), (_, now)) in before.iter().zip(&after) {
         assert!(!is_moved(now), "{name} is still on {now}");
         assert!(is_moved(host) || host == now, "{name} went from {host} to {now} without a reason");
     }
+}
+
+#[test]
+fn a_host_that_reconnects_to_a_restarted_server_receives_a_fraction_of_its_assignment() {
+    let mut fleet = HollowFleet::up(&format!("resume-{}", std::process::id()), &[4]).unwrap();
+    fleet.wait_in_sync(4, 0, LIMIT).unwrap();
+    fleet.declare("many", 20, REPLICAS).unwrap();
+    fleet.wait_running(20 * REPLICAS as u64, LIMIT).unwrap();
+    let generation = fleet.wait_in_sync(4, 0, LIMIT).unwrap();
+    let before = fleet.placements().unwrap();
+    assert!(fleet.connections(1).unwrap().values().all(|sent_bytes| *sent_bytes > 40_000));
+
+    fleet.kill_server();
+    fleet.start_server().unwrap();
+    fleet.wait_in_sync(4, generation, LIMIT).unwrap();
+    let sent = fleet.connections(1).unwrap();
+    assert!(sent.len() == 4 && sent.values().all(|sent_bytes| *sent_bytes < 20_000), "{sent:?}");
+    assert_eq!(fleet.placements().unwrap(), before);
 }

@@ -9,19 +9,24 @@ use std::sync::Arc;
 
 use prost::Message;
 use prost::bytes::Bytes;
-use remuda_api::assignment::{Assignment, Blob, Check, Delta, Endpoint, Environment, Fleet, Node, Ring, Service};
+use remuda_api::assignment::buckets::{Bucketed, Digests};
+use remuda_api::assignment::{
+    Assignment, Blob, Check, Container, Delta, Endpoint, Environment, Fleet, Node, Ring, Service,
+};
 use remuda_api::link::{Update, UpdateKind};
 
 use super::affected::Affected;
 use super::encoded::Encoded;
 use super::records::Records;
-use super::{Shared, environment_of, told};
+use super::{Shared, digests, environment_of, told};
 use crate::access::identity;
 use crate::blobs;
 use crate::state::{self, State};
 
 /// Records that are gone and remembered, of one kind: more, and hosts that hold an old generation are told everything.
 const GONE_MAX: usize = 100_000;
+/// The partial assignments that are kept for one generation. Hosts that lack the same buckets share one.
+const PARTIAL_MAX: usize = 32;
 
 #[derive(Default)]
 pub struct Ledger {
@@ -40,6 +45,10 @@ pub struct Ledger {
     hosts: BTreeMap<u32, Own>,
     /// What all hosts are told, by the generation they hold; 0 = none.
     encoded: BTreeMap<u64, Bytes>,
+    /// Of the records that all hosts receive.
+    digests: Digests,
+    /// The shared part of a full assignment, by the buckets that it includes.
+    partial: BTreeMap<Vec<bool>, Bytes>,
 }
 
 /// What one host alone is told.
@@ -58,6 +67,7 @@ struct Told {
     service: Arc<state::Service>,
     stack: Option<Arc<state::Stack>>,
     encoded: Bytes,
+    digest: u64,
     /// What it finds as files.
     blobs: Vec<Blob>,
 }
@@ -105,7 +115,9 @@ impl Ledger {
             let blobs: BTreeMap<String, Blob> = blobs.map(|blob| (blob.id.clone(), blob)).collect();
             own.blobs.follow(generation, blobs);
         }
+        self.follow_digests();
         self.encoded.clear();
+        self.partial.clear();
         (self.generation, self.state) = (generation, state.clone());
         self.forget_gone();
     }
@@ -118,7 +130,7 @@ impl Ledger {
         let shared = match self.encoded.get(&from) {
             Some(shared) => shared.clone(),
             None => {
-                let shared = self.shared(from);
+                let shared = self.shared(from, &|_| true);
                 self.encoded.insert(from, shared.clone());
                 shared
             }
@@ -126,19 +138,63 @@ impl Ledger {
         (self.generation, Encoded { own, shared })
     }
 
+    /// A full assignment whose shared part has only the buckets that differ from `held`. Its own part is complete.
+    /// None if too many different ones were requested in this generation, or if it would save little over the full one,
+    /// which all hosts share.
+    pub fn partial(
+        &mut self,
+        node_id: u32,
+        held: &Digests,
+        reveal: impl FnOnce(&mut Vec<Blob>),
+    ) -> Option<(u64, Encoded)> {
+        let mut wanted = held.changes_to(&self.digests).bucket_set();
+        wanted.truncate(Container::BUCKETS.start);
+        if wanted[Endpoint::BUCKETS].iter().filter(|is_wanted| **is_wanted).count() > Endpoint::BUCKETS.len() / 2 {
+            return None;
+        }
+        if !self.partial.contains_key(&wanted) && self.partial.len() < PARTIAL_MAX {
+            self.partial.insert(wanted.clone(), self.shared(0, &|bucket| wanted[bucket]));
+        }
+        let shared = self.partial.get(&wanted)?.clone();
+        Some((self.generation, Encoded { own: self.own(node_id, 0, reveal), shared }))
+    }
+
+    /// Of all that the ledger has for this host.
+    pub fn digests(&self, node_id: u32) -> Digests {
+        let mut all = self.digests.clone();
+        if let Some(own) = self.hosts.get(&node_id) {
+            for told in own.containers.changed(0) {
+                all.add(Container::bucket_of(&told.container.name), told.digest);
+            }
+            digests::add(&mut all, own.checks.changed(0));
+            digests::add(&mut all, own.blobs.changed(0));
+        }
+        all
+    }
+
+    fn follow_digests(&mut self) {
+        let (sums, from) = (&mut self.digests, self.generation);
+        digests::follow(sums, &self.nodes, from);
+        digests::follow(sums, &self.services, from);
+        digests::follow(sums, &self.endpoints, from);
+        digests::follow(sums, &self.rings, from);
+        digests::follow(sums, &self.policy.identities, from);
+        digests::follow(sums, &self.policy.policies, from);
+    }
+
     /// Whether [`Ledger::tell`] answers this generation with a full assignment.
     pub fn is_full(&self, held: Option<u64>) -> bool {
         held.is_none_or(|held| held == 0 || held < self.oldest)
     }
 
-    fn shared(&self, from: u64) -> Bytes {
+    fn shared(&self, from: u64, is_wanted: &dyn Fn(usize) -> bool) -> Bytes {
         let fleet = self.fleet.changed(from).next().cloned();
-        let nodes = self.nodes.changed(from).cloned().collect();
-        let services = self.services.changed(from).cloned().collect();
-        let endpoints = self.endpoints.changed(from).cloned().collect();
-        let rings = self.rings.changed(from).map(|ring| as_step(ring, from)).collect();
-        let identities = self.policy.identities.changed(from).cloned().collect();
-        let policies = self.policy.policies.changed(from).cloned().collect();
+        let nodes = in_buckets(self.nodes.changed(from), is_wanted);
+        let services = in_buckets(self.services.changed(from), is_wanted);
+        let endpoints = in_buckets(self.endpoints.changed(from), is_wanted);
+        let rings = in_buckets(self.rings.changed(from), is_wanted).iter().map(|ring| as_step(ring, from)).collect();
+        let identities = in_buckets(self.policy.identities.changed(from), is_wanted);
+        let policies = in_buckets(self.policy.policies.changed(from), is_wanted);
         let kind = match from {
             0 => UpdateKind::Full(Assignment {
                 identities,
@@ -231,6 +287,13 @@ impl Ledger {
     }
 }
 
+fn in_buckets<'a, V: Bucketed + Clone + 'a>(
+    records: impl Iterator<Item = &'a V>,
+    is_wanted: &dyn Fn(usize) -> bool,
+) -> Vec<V> {
+    records.filter(|record| is_wanted(record.bucket())).cloned().collect()
+}
+
 /// Who holds the ring before this one needs no more than the members: it takes the step itself.
 fn as_step(ring: &Ring, from: u64) -> Ring {
     let is_next = ring.before != 0 && ring.before <= from;
@@ -248,14 +311,15 @@ impl Told {
                 && Arc::ptr_eq(&before.service, service)
                 && before.stack.as_ref().map(Arc::as_ptr) == stack.map(Arc::as_ptr)
         };
-        let (encoded, blobs) = match before.filter(is_same) {
-            Some(before) => (before.encoded.clone(), before.blobs.clone()),
+        let (digest, encoded, blobs) = match before.filter(is_same) {
+            Some(before) => (before.digest, before.encoded.clone(), before.blobs.clone()),
             None => {
                 let told = told(state, container).unwrap_or_default();
-                (told.encode_to_vec().into(), blobs::needed(std::slice::from_ref(&told)))
+                let encoded = told.encode_to_vec();
+                (digests::digest(&encoded), encoded.into(), blobs::needed(std::slice::from_ref(&told)))
             }
         };
-        Told { container: container.clone(), service: service.clone(), stack: stack.cloned(), encoded, blobs }
+        Told { container: container.clone(), service: service.clone(), stack: stack.cloned(), encoded, digest, blobs }
     }
 }
 

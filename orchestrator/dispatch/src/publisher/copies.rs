@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use prost::Message;
 use prost::bytes::Bytes;
+use remuda_api::assignment::buckets::{Bucketed, Digests};
 use remuda_api::assignment::{Assignment, COPIES_FEATURE, Delta, StateCopy};
 use remuda_api::blob::Content;
 use remuda_api::link::{Update, UpdateKind};
+use remuda_decide::publish::digest;
 use remuda_decide::restore::{self, Head, Key, Record};
 use remuda_decide::state::{Ring, State};
 use sha2::{Digest, Sha256};
@@ -35,11 +37,14 @@ pub struct Copies {
     inventory: restore::inventory::Cache,
     /// The fingerprint of the secrets key that `entries` are encrypted with.
     secrets_key: Option<String>,
+    key_digest: u64,
 }
 
 struct Entry {
     record: Record,
     digest: [u8; 32],
+    /// Equal for two copies if a host may keep the one in place of the other.
+    identity: u64,
     copy: Arc<(Key, StateCopy)>,
 }
 
@@ -55,6 +60,7 @@ impl Copies {
         let mut earlier = std::mem::take(&mut self.entries);
         if self.secrets_key != state.fleet.accepted_secrets_key {
             self.secrets_key.clone_from(&state.fleet.accepted_secrets_key);
+            self.key_digest = digest(self.secrets_key.as_deref().unwrap_or_default().as_bytes());
             earlier.clear();
         }
         // The head proves a host's generation, so it is renewed even if its contents are the same.
@@ -75,6 +81,14 @@ impl Copies {
 
     pub fn of_host(&self, node_id: u32) -> HostCopies {
         self.hosts.get(&node_id).cloned().unwrap_or_default()
+    }
+
+    /// Adds the digests of a host's copies to their buckets.
+    pub(super) fn add_digests(&self, node_id: u32, digests: &mut Digests) {
+        let copies = self.hosts.get(&node_id).into_iter().flat_map(|copies| copies.iter());
+        for entry in copies.filter_map(|copy| self.entries.get(&copy.0)) {
+            digests.add(entry.copy.1.bucket(), entry.identity ^ self.key_digest);
+        }
     }
 
     fn head(&mut self, state: &State) -> Head {
@@ -105,7 +119,12 @@ impl Entry {
         }
         let name = key.to_string();
         let data = encrypt(&label(&name), &[&generation.to_be_bytes()[..], &compressed].concat()).0.into();
-        Some(Entry { record, digest, copy: Arc::new((key, StateCopy { key: name, data })) })
+        // The large kinds stay valid under a new leader. The others can return to earlier contents, for example when a
+        // key is revoked, and only a copy with the newer generation then wins over a backup.
+        let is_large = matches!(key, Key::Stack(_) | Key::Service(_) | Key::Host(_));
+        let version = if is_large { 0 } else { generation };
+        let identity = self::digest(&[&version.to_be_bytes()[..], &digest].concat());
+        Some(Entry { record, digest, identity, copy: Arc::new((key, StateCopy { key: name, data })) })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The servers of a hollow fleet, numbered from 1. Each has its own loopback address.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -98,6 +99,17 @@ impl HollowFleet {
     /// 0 after it was killed.
     pub fn nth_server_pid(&self, nth: usize) -> u32 {
         self.servers[nth - 1].as_ref().map_or(0, Child::id)
+    }
+
+    /// The bytes that this server has sent on each of its open connections, by the client's address.
+    pub fn connections(&self, nth: usize) -> Result<BTreeMap<String, u64>> {
+        let filter = ["-HOtin", "state", "established", "src", &self.server_address(nth)];
+        let listed = Command::new("ss").args(filter).output().context("run ss")?;
+        let parse = |line: &str| {
+            let sent = line.split_whitespace().find_map(|word| word.strip_prefix("bytes_sent:"))?.parse().ok()?;
+            Some((line.split_whitespace().nth(3)?.to_owned(), sent))
+        };
+        Ok(String::from_utf8_lossy(&listed.stdout).lines().filter_map(parse).collect())
     }
 
     /// `remuda servers`, from the first server that responds.

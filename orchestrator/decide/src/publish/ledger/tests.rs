@@ -108,6 +108,33 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
+    fn a_host_that_reconnects_to_a_new_leader_gets_the_buckets_that_it_lacks(
+        history in prop::collection::vec((change(), any::<bool>()), 1..25),
+    ) {
+        let (mut state, mut old_leader) = (fleet(), Ledger::default());
+        let (mut held, mut digests) = (Assignment::default(), Digests::default());
+        for (at, (change, reconnects)) in history.iter().enumerate() {
+            apply(&mut state, change, 1_000 * at as u64);
+            old_leader.follow(&state);
+            let mut leader = Ledger::default();
+            leader.follow(&state);
+            let changes = digests.changes_to(&leader.digests(1));
+            prop_assert_eq!(&changes, &digests.changes_to(&old_leader.digests(1)));
+            if *reconnects {
+                let (whole, wanted) = (assignment(&state, &Shared::of(&state), 1), changes.bucket_set());
+                let mut sent = read(None, &leader.partial(1, &digests, |_| ()).expect("the first").1, &whole);
+                prop_assert!(sent.endpoints.iter().all(|endpoint| wanted[endpoint.bucket()]));
+                sent.retain_buckets(|bucket| wanted[bucket]);
+                sent.complete_from(held, &changes);
+                sent.sort();
+                prop_assert_eq!(&sent, &whole);
+                digests.apply(&changes);
+                held = sent;
+            }
+        }
+    }
+
+    #[test]
     fn whatever_a_host_missed_it_comes_to_hold_the_same(
         history in prop::collection::vec((change(), any::<[bool; 3]>()), 1..25),
     ) {
