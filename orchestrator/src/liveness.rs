@@ -58,6 +58,10 @@ impl Liveness {
         self.detector().reported(node_id, true, self.now_ms());
     }
 
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.detector().is_overloaded(self.now_ms())
+    }
+
     pub fn connected(&self, node_id: u32) {
         self.detector().connected(node_id);
     }

@@ -13,7 +13,7 @@ use remuda_sys::clock::now_ms;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::sync::{Notify, watch};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::connection::{self, endpoint, pinging_endpoint};
 use super::keys::{self, CA_FILE, CERTIFICATE_FILE, FLEET_FILE, KEY_FILE, Keys, PREVIOUS_FILE, Trust};
@@ -310,7 +310,7 @@ fn remove(data_dir: &Path, files: &[&str]) -> io::Result<()> {
 }
 
 /// Each connection uses the certificate and CA of that moment.
-fn channel(endpoint: &Endpoint, servers: &Arc<Servers>, keys: &Arc<Keys>, is_back: &Arc<Notify>) -> Channel {
+fn channel(endpoint: &connection::Target, servers: &Arc<Servers>, keys: &Arc<Keys>, is_back: &Arc<Notify>) -> Channel {
     let keys = keys.clone();
     connection::channel(endpoint, servers.clone(), is_back.clone(), Arc::new(move || keys.tls()))
 }

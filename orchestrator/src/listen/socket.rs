@@ -24,15 +24,19 @@ pub fn covering(listen: SocketAddr, advertise: IpAddr) -> SocketAddr {
 /// Listens on `address`. [`any`] includes IPv4 whatever `net.ipv6.bindv6only` is, and works on a kernel without IPv6.
 pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     if address != any(address.port()) {
-        return TcpListener::bind(address).await;
+        return listen(if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, address);
     }
     let socket = match TcpSocket::new_v6() {
         Err(error) if error.raw_os_error() == Some(Errno::EAFNOSUPPORT as i32) => {
-            return TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await;
+            return listen(TcpSocket::new_v4()?, (Ipv4Addr::UNSPECIFIED, address.port()).into());
         }
         socket => socket?,
     };
     setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+    listen(socket, address)
+}
+
+fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)

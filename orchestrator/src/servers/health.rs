@@ -16,12 +16,22 @@ use crate::environments::Environments;
 /// Asks every server for its status. `state` is of the environment whose hosts the result names.
 pub(crate) async fn list(environments: &Environments, state: &State) -> Vec<Server> {
     let addresses = environments.default.state().fleet.server_addresses();
-    describe(environments, state, &environments.common().members.probe(addresses).await)
+    let probes = environments.common().members.probe(addresses).await;
+    with_overload(environments, describe(environments, state, &probes))
 }
 
 /// As [`list`], from the last probes, so it does not wait for a server that is down.
 pub(crate) fn recent(environments: &Environments, state: &State) -> Vec<Server> {
-    describe(environments, state, &environments.common().members.last_probes())
+    with_overload(environments, describe(environments, state, &environments.common().members.last_probes()))
+}
+
+fn with_overload(environments: &Environments, mut servers: Vec<Server>) -> Vec<Server> {
+    let leader = servers.iter_mut().find(|server| server.is_leader && server.state == ServerState::Healthy);
+    if let Some(leader) = leader.filter(|_| environments.default.liveness.is_overloaded()) {
+        leader.state = ServerState::Degraded;
+        leader.reason = Some("it is overloaded and declares no host dead meanwhile; give it more CPU time".to_owned());
+    }
+    servers
 }
 
 pub(super) fn describe(environments: &Environments, state: &State, probes: &BTreeMap<String, Probe>) -> Vec<Server> {

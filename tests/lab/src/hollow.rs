@@ -128,7 +128,8 @@ impl HollowFleet {
         command.args(args).envs(self.env()).env("REMUDA_API", format!("https://{}", self.server_address(nth)));
         let out = command.stdin(Stdio::null()).output()?;
         if !out.status.success() {
-            bail!("remuda {}: {}\n{}", args.join(" "), out.status, String::from_utf8_lossy(&out.stderr));
+            let printed = [out.stdout, out.stderr].concat();
+            bail!("remuda {}: {}\n{}", args.join(" "), out.status, String::from_utf8_lossy(&printed));
         }
         Ok(String::from_utf8_lossy(&out.stdout).into_owned())
     }

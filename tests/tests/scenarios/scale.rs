@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use remuda_lab::HollowFleet;
+use remuda_lab::fault::Frozen;
 use remuda_tests::size::short_or_full;
 
 /// After this it is stuck.
@@ -36,6 +37,35 @@ fn e36_a_restarted_server_has_its_hosts_back_and_what_lost_hosts_ran_runs_elsewh
         assert!(!is_moved(now), "{name} is still on {now}");
         assert!(is_moved(host) || host == now, "{name} went from {host} to {now} without a reason");
     }
+}
+
+#[test]
+fn a_server_that_runs_a_tenth_of_the_time_keeps_its_connections_and_moves_only_what_a_dead_host_ran() {
+    let mut fleet = HollowFleet::up(&format!("overload-{}", std::process::id()), &[5, 1]).unwrap();
+    fleet.wait_in_sync(6, 0, LIMIT).unwrap();
+    fleet.declare("many", 3, REPLICAS).unwrap();
+    fleet.wait_running(3 * REPLICAS as u64, LIMIT).unwrap();
+    fleet.wait_in_sync(6, 0, LIMIT).unwrap();
+    let (before, connections) = (fleet.placements().unwrap(), fleet.connections(1).unwrap());
+
+    // The last pause is longer than the time in which an agent gives up a server that it cannot reach.
+    for pause_ms in [900, 900, 900, 6_000] {
+        let frozen = Frozen::begin(fleet.server_pid()).unwrap();
+        std::thread::sleep(Duration::from_millis(pause_ms));
+        drop(frozen);
+        std::thread::sleep(Duration::from_millis(100));
+        fleet.remuda(&["stacks"]).unwrap();
+    }
+    let status = fleet.remuda(&["status"]).unwrap_or_else(|error| error.to_string());
+    assert!(status.contains("overloaded"), "{status}");
+    assert!(fleet.connections(1).unwrap().keys().eq(connections.keys()));
+    assert_eq!(fleet.placements().unwrap(), before);
+
+    fleet.kill_player(2);
+    fleet.wait_in_sync(5, 0, LIMIT).unwrap();
+    fleet.wait_running(3 * REPLICAS as u64, LIMIT).unwrap();
+    let after = fleet.placements().unwrap();
+    assert!(before.difference(&after).all(|(_, host)| host == "p2-1"), "{before:?} became {after:?}");
 }
 
 #[test]

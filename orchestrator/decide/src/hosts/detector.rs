@@ -17,6 +17,7 @@
 
 mod brake;
 mod host;
+mod overload;
 #[cfg(test)]
 mod tests;
 pub mod tunnel;
@@ -31,6 +32,7 @@ use crate::state::Loss;
 use brake::Brake;
 use host::Host;
 pub use host::{Cause, Signal, Verdict};
+use overload::Overload;
 pub use words::{AWAITED, alarm, reason, reason_with_epoch};
 
 /// How often [`Detector::tick`] is called: what a verdict may be late by.
@@ -43,7 +45,9 @@ pub const DEAD_AFTER_MS: u64 = 4_700;
 const PAUSE_MS: u64 = 500;
 /// What hosts have to come back after the server started: two failed attempts to connect, 3 s each, and their waits.
 const RESTART_GRACE_MS: u64 = 10_000;
-/// The same for the host of a failed leader. Its containers must run elsewhere within 12 s, including the election.
+/// While this many hosts are still awaited, they may be queued, so each arrival extends their grace time.
+const QUEUE_MIN: usize = 10;
+/// The grace time for the host of a failed leader. Its containers must run elsewhere within 12 s, including the election.
 const FAILOVER_GRACE_MS: u64 = 5_500;
 /// How long a host whose agent is silent keeps what runs there, as long as its kernel answers.
 pub const CONTROL_LOST_TIMEOUT_MS: u64 = 300_000;
@@ -56,6 +60,7 @@ pub struct Detector {
     control_lost_timeout_ms: u64,
     ticked_ms: Option<u64>,
     brake: Brake,
+    overload: Overload,
 }
 
 /// What people must hear of once.
@@ -71,7 +76,13 @@ pub enum Alarm {
 
 impl Detector {
     pub fn new(control_lost_timeout_ms: u64) -> Detector {
-        Detector { hosts: BTreeMap::new(), control_lost_timeout_ms, ticked_ms: None, brake: Brake::default() }
+        Detector {
+            hosts: BTreeMap::new(),
+            control_lost_timeout_ms,
+            ticked_ms: None,
+            brake: Brake::default(),
+            overload: Overload::default(),
+        }
     }
 
     /// Begins to judge a host that reported for the first time; nothing happens when it is judged already.
@@ -97,9 +108,17 @@ impl Detector {
 
     /// A report of the host arrived. `is_applied`: it has applied an assignment; only then is a lost host back.
     pub fn reported(&mut self, node_id: u32, is_applied: bool, now_ms: u64) {
-        if let Some(host) = self.hosts.get_mut(&node_id) {
-            host.reported(is_applied, now_ms);
+        let Some(host) = self.hosts.get_mut(&node_id) else { return };
+        let was_awaited = host.is_awaited();
+        host.reported(is_applied, now_ms);
+        if was_awaited && self.hosts.values().filter(|host| host.is_awaited()).count() >= QUEUE_MIN {
+            self.hosts.values_mut().filter(|host| host.is_awaited()).for_each(|host| host.extend_lease(now_ms));
         }
+    }
+
+    /// Whether the server has recently been too slow to judge hosts. No host is declared dead meanwhile.
+    pub fn is_overloaded(&self, now_ms: u64) -> bool {
+        self.overload.is_active(now_ms)
     }
 
     /// A host's report stream begins.
@@ -138,7 +157,8 @@ impl Detector {
     /// Judges every host; [`Detector::verdicts`] shows the outcome. Answers what people must hear of now.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Alarm> {
         self.forgive_pause(now_ms);
-        self.hosts.values_mut().for_each(|host| host.judge(now_ms));
+        let may_die = !self.is_overloaded(now_ms);
+        self.hosts.values_mut().for_each(|host| host.judge(may_die, now_ms));
         let mut alarms = self.lose(now_ms);
         let timeout_ms = self.control_lost_timeout_ms;
         let cut_off = self.hosts.iter_mut().filter_map(|(id, host)| host.cut_off_alarm(*id, timeout_ms, now_ms));
@@ -159,6 +179,7 @@ impl Detector {
         let before = self.ticked_ms.replace(now_ms);
         let gap_ms = before.map_or(0, |before| now_ms.saturating_sub(before));
         if gap_ms > PAUSE_MS {
+            self.overload.note_pause(gap_ms, now_ms);
             self.hosts.values_mut().for_each(|host| host.forgive(gap_ms - TICK_MS, now_ms));
         }
     }

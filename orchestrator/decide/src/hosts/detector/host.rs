@@ -135,7 +135,7 @@ impl Host {
         (self.is_back, self.loss, self.lost_ms) = (true, Loss::None, None);
         // At once: a verdict from before must not be written after what this report brings.
         if self.verdict.state != HostState::Ready {
-            self.judge(now_ms);
+            self.judge(true, now_ms);
             self.conclude(&[], now_ms);
         }
     }
@@ -164,12 +164,22 @@ impl Host {
         }
     }
 
-    /// Finds state and cause.
-    pub(super) fn judge(&mut self, now_ms: u64) {
+    /// It was alive before this server started, and may still report in time.
+    pub(super) fn is_awaited(&self) -> bool {
+        !self.is_heard && self.loss == Loss::None
+    }
+
+    pub(super) fn extend_lease(&mut self, now_ms: u64) {
+        self.lease_ms = self.lease_ms.max(now_ms);
+    }
+
+    /// Finds state and cause. Without `may_die`, a host that is not dead yet becomes at most suspect.
+    pub(super) fn judge(&mut self, may_die: bool, now_ms: u64) {
+        let may_die = may_die || self.state == HostState::Dead;
         let silence_ms = self.silence_ms(now_ms);
         let is_fresh = |at_ms: u64| now_ms.saturating_sub(at_ms) < DEAD_AFTER_MS;
         (self.state, self.cause) = match () {
-            () if silence_ms >= DEAD_AFTER_MS => (HostState::Dead, Cause::Silent),
+            () if silence_ms >= DEAD_AFTER_MS && may_die => (HostState::Dead, Cause::Silent),
             () if silence_ms >= SUSPECT_AFTER_MS => (HostState::Suspect, Cause::Silent),
             () if !is_fresh(self.lease_ms) && self.gossip_ms.is_some_and(is_fresh) => {
                 (HostState::ControlLost, Cause::AgentCutOff)

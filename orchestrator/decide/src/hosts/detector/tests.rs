@@ -288,6 +288,34 @@ fn a_pause_of_the_server_is_nobodys_silence() {
 }
 
 #[test]
+fn an_overloaded_server_declares_no_host_dead_until_it_has_recovered() {
+    let mut fleet = Fleet::of(5);
+    fleet.set(&[4], Silent).run(6_000).set(&[5], Silent);
+    for pause in 1..=30 {
+        fleet.now_ms += 1_000;
+        fleet.run(1_000);
+        assert_eq!(fleet.detector.is_overloaded(fleet.now_ms), pause >= 3);
+    }
+    assert_eq!(
+        (fleet.state(4), fleet.state(5), fleet.verdict(5).loss),
+        (HostState::Dead, HostState::Suspect, Loss::None)
+    );
+    assert_eq!((fleet.run(10_000).state(5), fleet.detector.is_overloaded(fleet.now_ms)), (HostState::Dead, false));
+}
+
+#[test]
+fn hosts_that_queue_for_a_new_leader_are_awaited_while_others_arrive() {
+    let mut fleet = Fleet::empty(100);
+    fleet.lives.fill(Silent);
+    (1..=100).for_each(|id| fleet.detector.restore(id, Loss::None, 0));
+    for arrivals in (1..100).collect::<Vec<u32>>().chunks(3) {
+        fleet.set(arrivals, Reports).run(1_000);
+        assert_eq!(fleet.losses(), [Loss::None; 100]);
+    }
+    assert_eq!(fleet.run(5_000).state(100), HostState::Dead);
+}
+
+#[test]
 fn after_a_restart_every_host_has_time_to_come_back() {
     let mut fleet = Fleet::empty(3);
     fleet.set(&[1, 2, 3], Silent);
