@@ -29,12 +29,15 @@ const JOINS_AT_ONCE: usize = 8;
 /// Of what they say of their uplinks.
 const UPLINK_MTU_BYTES: u32 = 1500;
 /// The features that affect what the server sends to every host.
-const FEATURES: [&str; 5] = [
+const FEATURES: [&str; 8] = [
     remuda_api::network::SHARED_TABLES_FEATURE,
     remuda_api::rotation::FEATURE,
     remuda_api::link::PACKED_FEATURE,
     remuda_api::assignment::COPIES_FEATURE,
     remuda_api::tunnel::family::FEATURE,
+    remuda_api::policy::FEATURE,
+    remuda_api::ingress::FEATURE,
+    remuda_routes::FEATURE,
 ];
 
 /// Runs `count` hosts until SIGTERM or SIGINT. They are called `<name>-1`, `<name>-2`, … and have the addresses from

@@ -1,12 +1,16 @@
 //! `bench scale`: three servers on etcd for 1,000 hosts with 30,000 containers, all on this machine. The hosts are
 //! hollow: their agents speak, plan and report as ever, and nothing runs (`remuda agent --hollow`).
 
+mod features;
+mod throttle;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use remuda_lab::{HollowFleet, process, wait_for};
 
+use self::throttle::Throttle;
 use super::fleet::BASELINE_ENV;
 use super::report::{Report, median};
 
@@ -21,8 +25,9 @@ const ROUNDS: usize = 3;
 /// After this it is stuck.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// A failover starves the simulated hosts of CPU time, and can engage the mass-failure brake for this long.
+/// If an overload has engaged the mass-failure brake, it holds for this long.
 const BRAKE_WINDOW: Duration = Duration::from_secs(60);
+const OVERLOAD_TIME: Duration = Duration::from_secs(60);
 
 /// The stacks of the smaller fleet in which a service is scaled by one.
 const FEW_STACKS: usize = STACKS / 10;
@@ -40,7 +45,7 @@ const ETCD: &str = "etcd RSS on the leader, peak";
 pub fn run() -> Result<()> {
     let (mut report, hosts) = (Report::new("scale"), host_count());
     let few = scale_small_fleet(hosts, &mut report)?;
-    let baseline_s = std::env::var_os(BASELINE_ENV).map(|program| baseline(program.into(), hosts)).transpose()?;
+    let baseline = std::env::var_os(BASELINE_ENV).map(|program| baseline(program.into(), hosts)).transpose()?;
     let begin = Instant::now();
     let mut fleet = HollowFleet::up_with_servers("bench-scale", &PLAYERS, SERVERS)?;
     fleet.wait_in_sync(hosts, 0, LIMIT)?;
@@ -48,8 +53,10 @@ pub fn run() -> Result<()> {
     let begin = Instant::now();
     let deployed_s = deploy(&fleet, STACKS)?;
     report.sample(DEPLOYED, "s", deployed_s);
-    match baseline_s {
-        Some(baseline_s) => report.compare(&format!("{DEPLOYED}, this build / baseline"), &[deployed_s], &[baseline_s]),
+    match baseline {
+        Some((baseline_s, _)) => {
+            report.compare(&format!("{DEPLOYED}, this build / baseline"), &[deployed_s], &[baseline_s])
+        }
         None => println!("{BASELINE_ENV} is not set, so no other release is measured"),
     }
     fleet.wait_in_sync(hosts, 0, LIMIT)?;
@@ -59,26 +66,55 @@ pub fn run() -> Result<()> {
     report.compare("scale by one: leader CPU, 30000 / 3000 containers", &[median(&many)], &[median(&few)]);
     // A slow machine may not recover from a failover in time. Print what was measured, but keep the page as it is.
     let recovered = recover(&mut fleet, hosts, &mut report);
+    let in_sync = report.series.iter().find(|series| series.name == COLD).map(|series| median(&series.samples));
+    if let Some((in_sync_s, baseline_s)) = in_sync.zip(baseline.and_then(|(_, in_sync_s)| in_sync_s)) {
+        report.compare(&format!("{COLD}, this build / baseline"), &[in_sync_s], &[baseline_s]);
+    }
     report.print();
     recovered.and_then(|()| report.save())
 }
 
-/// Kills the leader, and then groups of hosts.
+/// Kills the leader and starts it again. Returns the seconds until a write succeeds, and until all hosts are in sync.
+fn fail_over(fleet: &mut HollowFleet, hosts: usize) -> Result<(f64, f64)> {
+    let generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
+    let (leader, begin) = (fleet.leader()?, Instant::now());
+    fleet.kill_nth_server(leader);
+    let write = || fleet.remuda_at(leader % SERVERS + 1, &["token", "create"]).map(Some);
+    wait_for("a write succeeds", LIMIT, write)?;
+    let write_s = begin.elapsed().as_secs_f64();
+    fleet.start_nth_server(leader)?;
+    fleet.wait_in_sync(hosts, generation, LIMIT)?;
+    println!("in sync {:.1} s after a failover", begin.elapsed().as_secs_f64());
+    Ok((write_s, begin.elapsed().as_secs_f64()))
+}
+
+/// Gives the leader a tenth of a core for a minute.
+fn overload(fleet: &HollowFleet, hosts: usize, report: &mut Report) -> Result<()> {
+    let (before, throttle) = (fleet.placements()?, Throttle::new(fleet.nth_server_pid(fleet.leader()?))?);
+    std::thread::sleep(OVERLOAD_TIME);
+    drop(throttle);
+    let begin = Instant::now();
+    fleet.wait_in_sync(hosts, 0, LIMIT)?;
+    report.sample("leader throttled: time until all hosts are in sync", "s", begin.elapsed().as_secs_f64());
+    fleet.wait_running(CONTAINERS, LIMIT)?;
+    report.sample("leader throttled: containers moved", "", before.difference(&fleet.placements()?).count() as f64);
+    Ok(())
+}
+
+/// Kills the leader, overloads it, kills groups of hosts, and then adds sites.
 fn recover(fleet: &mut HollowFleet, mut hosts: usize, report: &mut Report) -> Result<()> {
-    for round in 0..ROUNDS {
-        println!("failover {} of {ROUNDS}", round + 1);
-        let generation = fleet.wait_in_sync(hosts, 0, LIMIT)?;
-        let (leader, begin) = (fleet.leader()?, Instant::now());
-        fleet.kill_nth_server(leader);
-        let write = || fleet.remuda_at(leader % SERVERS + 1, &["token", "create"]).map(Some);
-        wait_for("a write succeeds", LIMIT, write)?;
-        report.sample("leader killed: time until a write succeeds", "s", begin.elapsed().as_secs_f64());
-        fleet.start_nth_server(leader)?;
-        fleet.wait_in_sync(hosts, generation, LIMIT)?;
-        report.sample(COLD, "s", begin.elapsed().as_secs_f64());
+    for _ in 0..ROUNDS {
+        let before = fleet.placements()?;
+        let (write_s, in_sync_s) = fail_over(fleet, hosts)?;
+        report.sample("leader killed: time until a write succeeds", "s", write_s);
+        report.sample(COLD, "s", in_sync_s);
+        let sent_kb: Vec<f64> = fleet.connections(fleet.leader()?)?.values().map(|sent| *sent as f64 / 1e3).collect();
+        report.sample("leader killed: sent to the median host until then", "KB", median(&sent_kb));
         fleet.wait_running(CONTAINERS, LIMIT)?;
         memory(fleet, report)?;
+        report.sample("leader killed: containers moved", "", before.difference(&fleet.placements()?).count() as f64);
     }
+    overload(fleet, hosts, report)?;
     std::thread::sleep(BRAKE_WINDOW);
     for round in 0..ROUNDS {
         hosts -= usize::from(PLAYERS[round + 1]);
@@ -88,7 +124,7 @@ fn recover(fleet: &mut HollowFleet, mut hosts: usize, report: &mut Report) -> Re
         fleet.wait_running(CONTAINERS, LIMIT)?;
         report.sample(REPLACED, "s", begin.elapsed().as_secs_f64());
     }
-    Ok(())
+    features::measure(fleet, hosts, report)
 }
 
 /// [`scale_by_one`] in a fleet of its own, which has fewer containers.
@@ -112,11 +148,15 @@ fn deploy(fleet: &HollowFleet, stacks: usize) -> Result<f64> {
     Ok(begin.elapsed().as_secs_f64())
 }
 
-fn baseline(program: PathBuf, hosts: usize) -> Result<f64> {
+/// The seconds of a deployment with the servers of another release, and those of a failover if it recovers from one.
+fn baseline(program: PathBuf, hosts: usize) -> Result<(f64, Option<f64>)> {
     println!("baseline: {}", program.display());
-    let fleet = HollowFleet::up_with_program("bench-scale", &PLAYERS, SERVERS, program)?;
+    let mut fleet = HollowFleet::up_with_program("bench-scale", &PLAYERS, SERVERS, program)?;
     fleet.wait_in_sync(hosts, 0, LIMIT)?;
-    deploy(&fleet, STACKS)
+    let deployed_s = deploy(&fleet, STACKS)?;
+    let failover =
+        fail_over(&mut fleet, hosts).inspect_err(|error| println!("the baseline has not recovered: {error:#}"));
+    Ok((deployed_s, failover.ok().map(|(_, in_sync_s)| in_sync_s)))
 }
 
 /// The leader's CPU seconds for one more replica, beyond those of an idle period of the same length.
