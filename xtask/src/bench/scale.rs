@@ -2,6 +2,7 @@
 //! hollow: their agents speak, plan and report as ever, and nothing runs (`remuda agent --hollow`).
 
 mod features;
+mod real_agent;
 mod throttle;
 
 use std::path::PathBuf;
@@ -44,6 +45,7 @@ const ETCD: &str = "etcd RSS on the leader, peak";
 
 pub fn run() -> Result<()> {
     let (mut report, hosts) = (Report::new("scale"), host_count());
+    real_agent::measure(hosts, &mut report)?;
     let few = scale_small_fleet(hosts, &mut report)?;
     let baseline = std::env::var_os(BASELINE_ENV).map(|program| baseline(program.into(), hosts)).transpose()?;
     let begin = Instant::now();
