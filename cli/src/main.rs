@@ -72,6 +72,8 @@ fn asks_for_plan() -> bool {
 fn run(cli: Cli) -> Outcome {
     match cli.command {
         Command::Local(command) if !command.is_report() => command.run(&cli.connection),
+        // A relay must outlive a client that closes its socket, and a vectored write to that socket raises SIGPIPE.
+        command @ (Command::DockerApi(_) | Command::PortForward(_)) => tell(command, &cli.connection),
         command => {
             end_with_the_pipe();
             tell(command, &cli.connection)

@@ -1,6 +1,7 @@
 //! The real `docker` CLI against `remuda docker-api` and a server without hosts.
 
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -230,6 +231,17 @@ fn keys_are_read_in_any_case_and_what_was_sent_is_returned() {
         assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 3);
         assert_eq!(spec["TaskTemplate"]["Placement"]["Constraints"], json!(["node.role==manager"]));
         assert_eq!((&spec["TaskTemplate"]["Networks"][0]["Target"], replacements(fleet)), (&network["Id"], 0));
+    });
+}
+
+#[test]
+fn the_relay_outlives_a_client_that_leaves_before_the_response() {
+    with_each_docker(|_, docker| {
+        let mut stream = UnixStream::connect(&docker.socket).expect("a connection");
+        stream.shutdown(Shutdown::Read).expect("it is connected");
+        // Writing fails once the relay has closed the connection, because it could not send a response.
+        while stream.write_all(b"GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n").is_ok() {}
+        assert!(docker.raw("GET /_ping", &Value::Null).starts_with("HTTP/1.1 200"));
     });
 }
 
