@@ -4,6 +4,7 @@
 //! `VOLUME`. The server keeps a replica on that host where it can, and retires the volumes that it has left behind.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use remuda_api::engine::Mount;
 use remuda_api::link::{AnonymousVolume, KeptVolumes};
@@ -13,7 +14,7 @@ use remuda_api::resource::Availability;
 use super::copies as volume_copies;
 use crate::placement::place::{self, Candidate, Wish};
 use crate::replicas::sidekicks;
-use crate::state::{Container, Node, Service, State, replica_name};
+use crate::state::{Container, DataLocation, Node, Service, State, replica_name};
 
 /// The volumes that a host reports for the replicas whose names start with `prefix`.
 fn with_prefix<'a>(node: &'a Node, prefix: &str) -> &'a [AnonymousVolume] {
@@ -113,6 +114,15 @@ pub fn kept_on(state: &State, node_id: u32) -> Option<KeptVolumes> {
         named: named.map(|found| found.name.clone()).collect(),
         retired: retired.map(|volume| volume.name.clone()).collect(),
     })
+}
+
+/// Lets a replica take over volumes on this host that were retired when an earlier service of its name was removed.
+pub fn allow_adoption(state: &mut State, node_id: u32, replica: &str) {
+    let is_barred = |location: &DataLocation| location.is_retired && location.node_id == node_id;
+    if let Some(data) = state.replica_data.get_mut(replica).filter(|data| data.locations.iter().any(is_barred)) {
+        let locations = Arc::make_mut(data).locations.iter_mut();
+        locations.filter(|location| is_barred(location)).for_each(|location| location.is_retired = false);
+    }
 }
 
 /// After a restore, a host that has not been resynced may still bring the record of a service.

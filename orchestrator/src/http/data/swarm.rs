@@ -92,6 +92,17 @@ pub async fn prepare(
     if let Some(replica) = prepare.replicas.values().find(|name| !anonymous::has_service(&fleet.state(), name)) {
         return Err(Refusal::not_found("replica", replica));
     }
+    // After an undone import, the tasks have the volumes that the fleet has retired.
+    if let Some(node_id) =
+        fleet.state().node_by_name(&host).map(|node| node.id).filter(|_| !prepare.replicas.is_empty())
+    {
+        let replicas = prepare.replicas.clone();
+        let allowed = fleet.change(move |state, _| {
+            replicas.values().for_each(|replica| anonymous::allow_adoption(state, node_id, replica));
+            Ok::<_, Refusal>(())
+        });
+        allowed.await?;
+    }
     let names: Vec<String> = parsed(&host, &ask(&fleet, &host, Request::Prepare(prepare.clone())).await?)?;
     // The scheduler keeps a replica with its volumes only once the host has reported them.
     let is_reported = |name: &String| {

@@ -349,6 +349,31 @@ fn a_service_that_is_deployed_again_at_once_starts_empty_after_its_old_container
 }
 
 #[test]
+fn a_second_import_adopts_the_volume_that_its_undo_has_retired() {
+    let mut state = ready_hosts(1);
+    deploy(&mut state, &[("db", service(1, 0, None))], false);
+    settle(&mut state);
+    let volume =
+        AnonymousVolume { name: "a1".into(), replica: "s-db-1".into(), target: "/in".into(), is_unused: false };
+    node(&mut state, 1).facts.anonymous_volumes.push(volume.clone());
+    report_source(&mut state, 1, "a1", "disk1", true);
+    deploy(&mut state, &[], true);
+    node(&mut state, 1).facts.anonymous_volumes.clear();
+    settle(&mut state);
+
+    deploy(&mut state, &[("db", ServiceSpec { start_on_create: false, ..service(1, 0, None) })], false);
+    settle(&mut state);
+    anonymous::allow_adoption(&mut state, 1, "s-db-1");
+    node(&mut state, 1).facts.anonymous_volumes.push(volume);
+    for _ in 0..2 {
+        assert!(anonymous::kept_on(&state, 1).expect("it reports volumes").retired.is_empty());
+        deploy(&mut state, &[("db", service(1, 0, None))], false);
+        settle(&mut state);
+    }
+    assert!(newest(&state).is_serving() && left_behind(&state).is_empty());
+}
+
+#[test]
 fn an_operation_can_leave_a_bind_source_behind() {
     let mut state = with_data();
     lose(&mut state, 2);
