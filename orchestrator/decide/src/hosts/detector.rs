@@ -16,6 +16,7 @@
 //! Signs only ever speak for a host's life: nobody can talk a host to death, and who vouches for a dead one is named.
 
 mod brake;
+mod congestion;
 mod host;
 mod overload;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use remuda_api::resource::HostState;
 
 use crate::state::Loss;
 use brake::Brake;
+use congestion::Congestion;
 use host::Host;
 pub use host::{Cause, Signal, Verdict};
 use overload::Overload;
@@ -61,6 +63,7 @@ pub struct Detector {
     ticked_ms: Option<u64>,
     brake: Brake,
     overload: Overload,
+    congestion: Congestion,
 }
 
 /// What people must hear of once.
@@ -82,6 +85,7 @@ impl Detector {
             ticked_ms: None,
             brake: Brake::default(),
             overload: Overload::default(),
+            congestion: Congestion::default(),
         }
     }
 
@@ -110,6 +114,9 @@ impl Detector {
     pub fn reported(&mut self, node_id: u32, is_applied: bool, now_ms: u64) {
         let Some(host) = self.hosts.get_mut(&node_id) else { return };
         let was_awaited = host.is_awaited();
+        if host.is_late(now_ms) {
+            self.congestion.note_late_heartbeat(now_ms);
+        }
         host.reported(is_applied, now_ms);
         if was_awaited && self.hosts.values().filter(|host| host.is_awaited()).count() >= QUEUE_MIN {
             self.hosts.values_mut().filter(|host| host.is_awaited()).for_each(|host| host.extend_lease(now_ms));
@@ -158,7 +165,8 @@ impl Detector {
     pub fn tick(&mut self, now_ms: u64) -> Vec<Alarm> {
         self.forgive_pause(now_ms);
         let may_die = !self.is_overloaded(now_ms);
-        self.hosts.values_mut().for_each(|host| host.judge(may_die, now_ms));
+        let suspect_after_ms = if self.congestion.is_active(now_ms) { DEAD_AFTER_MS } else { SUSPECT_AFTER_MS };
+        self.hosts.values_mut().for_each(|host| host.judge(suspect_after_ms, may_die, now_ms));
         let mut alarms = self.lose(now_ms);
         let timeout_ms = self.control_lost_timeout_ms;
         let cut_off = self.hosts.iter_mut().filter_map(|(id, host)| host.cut_off_alarm(*id, timeout_ms, now_ms));

@@ -135,7 +135,7 @@ impl Host {
         (self.is_back, self.loss, self.lost_ms) = (true, Loss::None, None);
         // At once: a verdict from before must not be written after what this report brings.
         if self.verdict.state != HostState::Ready {
-            self.judge(true, now_ms);
+            self.judge(SUSPECT_AFTER_MS, true, now_ms);
             self.conclude(&[], now_ms);
         }
     }
@@ -173,14 +173,22 @@ impl Host {
         self.lease_ms = self.lease_ms.max(now_ms);
     }
 
-    /// Finds state and cause. Without `may_die`, a host that is not dead yet becomes at most suspect.
-    pub(super) fn judge(&mut self, may_die: bool, now_ms: u64) {
+    /// Whether a heartbeat that arrives now ends a silence that was long enough for a suspicion, but not for death.
+    pub(super) fn is_late(&self, now_ms: u64) -> bool {
+        self.is_heard && self.state != HostState::Dead && self.silence_ms(now_ms) >= SUSPECT_AFTER_MS
+    }
+
+    /// Finds state and cause. `suspect_after_ms` applies to a ready host.
+    /// Without `may_die`, a host that is not dead yet becomes at most suspect.
+    pub(super) fn judge(&mut self, suspect_after_ms: u64, may_die: bool, now_ms: u64) {
         let may_die = may_die || self.state == HostState::Dead;
         let silence_ms = self.silence_ms(now_ms);
         let is_fresh = |at_ms: u64| now_ms.saturating_sub(at_ms) < DEAD_AFTER_MS;
+        let is_ready = self.state == HostState::Ready && is_fresh(self.lease_ms);
+        let suspect_after_ms = if is_ready { suspect_after_ms } else { SUSPECT_AFTER_MS };
         (self.state, self.cause) = match () {
             () if silence_ms >= DEAD_AFTER_MS && may_die => (HostState::Dead, Cause::Silent),
-            () if silence_ms >= SUSPECT_AFTER_MS => (HostState::Suspect, Cause::Silent),
+            () if silence_ms >= suspect_after_ms => (HostState::Suspect, Cause::Silent),
             () if !is_fresh(self.lease_ms) && self.gossip_ms.is_some_and(is_fresh) => {
                 (HostState::ControlLost, Cause::AgentCutOff)
             }

@@ -304,6 +304,19 @@ fn an_overloaded_server_declares_no_host_dead_until_it_has_recovered() {
 }
 
 #[test]
+fn while_many_heartbeats_are_late_no_host_is_suspected_and_a_dead_one_is_found_in_time() {
+    let (mut fleet, late): (_, Vec<u32>) = (Fleet::of(70), (1..=30).collect());
+    assert_eq!(fleet.set(&late, Silent).run(2_000).state(1), HostState::Suspect);
+    fleet.set(&late, Reports).run(500).set(&[40], Silent);
+    for _ in 0..2 {
+        assert_eq!(fleet.set(&late, Silent).run(2_000).state(1), HostState::Ready);
+        fleet.set(&late, Reports).run(500);
+    }
+    assert_eq!((fleet.state(40), fleet.verdict(40).loss), (HostState::Dead, Loss::Lost));
+    assert_eq!(fleet.run(5_000).set(&[1], Silent).run(2_000).state(1), HostState::Suspect);
+}
+
+#[test]
 fn hosts_that_queue_for_a_new_leader_are_awaited_while_others_arrive() {
     let mut fleet = Fleet::empty(100);
     fleet.lives.fill(Silent);
