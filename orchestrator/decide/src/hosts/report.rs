@@ -206,7 +206,7 @@ fn update_container(state: &mut State, node_id: u32, status: &ContainerStatus, n
     if held.status.as_ref() == Some(&status) {
         return;
     }
-    let happened = happened(held, &status);
+    let happened = happened(state, held, &status);
     let name = held.name.clone();
     let is_done = held.is_done || finishes_job(state, held, &status);
     let crashes = held.status.as_ref().and_then(|old| Crashes::after(held.crashes.as_deref(), old, &status, now_ms));
@@ -243,11 +243,11 @@ fn clipped(status: &ContainerStatus) -> ContainerStatus {
 }
 
 /// The event a new status means, if any.
-fn happened(held: &Container, status: &ContainerStatus) -> Option<(EventKind, String)> {
+fn happened(state: &State, held: &Container, status: &ContainerStatus) -> Option<(EventKind, String)> {
     let next = Container { status: Some(status.clone()), ..held.clone() };
     let restarts = |status: &Option<ContainerStatus>| status.as_ref().map_or(0, |status| status.restarts);
     if restarts(&next.status) > restarts(&held.status) {
-        let reason = if status.reason.is_empty() { "the process exited" } else { &status.reason };
+        let reason = state.exit_reason(held, status);
         return Some((EventKind::ContainerRestarted, format!("restart {}: {reason}", status.restarts)));
     }
     if next.state() == held.state() {

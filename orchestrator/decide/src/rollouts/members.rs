@@ -38,7 +38,7 @@ pub(crate) fn members(state: &State, service: &Service, chosen: impl Fn(&Contain
         let all =
             || std::iter::once(container).chain(new.iter().copied().filter(|other| other.beside == container.name));
         let failed = |one: &Arc<Container>| {
-            failure(one).map(|why| {
+            failure(state, one).map(|why| {
                 if one.name == container.name {
                     return why;
                 }
@@ -98,9 +98,9 @@ fn serves_since_ms(container: &Container) -> Option<u64> {
     }
 }
 
-fn failure(container: &Container) -> Option<String> {
+fn failure(state: &State, container: &Container) -> Option<String> {
     let status = container.status.as_ref().filter(|status| status.spec_revision == container.spec_revision)?;
-    let said = || if status.reason.is_empty() { "the process exited".to_owned() } else { status.reason.clone() };
+    let said = || state.exit_reason(container, status);
     let revived = container.revived.as_ref();
     let restarts = revived.map_or(container.earlier_restarts, |revived| revived.restarts + 1);
     match status.state.as_str() {

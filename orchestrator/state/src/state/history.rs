@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use remuda_api::link::ContainerExit;
+use remuda_api::link::{ContainerExit, ContainerStatus};
 use remuda_api::resource::history::PAST_CONTAINERS_MAX;
 use remuda_api::resource::{ContainerState, Health};
 use serde::{Deserialize, Serialize};
@@ -104,6 +104,16 @@ impl State {
             let exits = Arc::make_mut(&mut live.exits);
             exits.push(exit);
             exits.drain(..exits.len().saturating_sub(ContainerExit::KEPT_MAX));
+        }
+    }
+
+    /// Why a container has ended a run. One that was restarted at once has no reason in its status any more.
+    pub fn exit_reason(&self, container: &Container, status: &ContainerStatus) -> String {
+        let exits = self.live.get(&container.node_id).into_iter().flat_map(|live| live.exits.iter());
+        match exits.rev().find(|exit| exit.name == container.name && exit.spec_revision == container.program()) {
+            _ if !status.reason.is_empty() => status.reason.clone(),
+            Some(exit) => format!("the process exited with code {}", exit.code),
+            None => "the process exited".to_owned(),
         }
     }
 

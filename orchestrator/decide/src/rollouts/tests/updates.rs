@@ -336,6 +336,23 @@ fn what_was_started_again_long_ago_holds_up_no_way_back() {
 }
 
 #[test]
+fn an_update_that_fails_by_a_quick_restart_names_the_exit_code() {
+    let update = UpdateSpec { monitor_ms: 60_000, ..quick() };
+    let mut play = Play::new(update, 1);
+    play.declare(update, 1, "2");
+    play.pass(1_000);
+    let container = play.state.containers["s-web-1"].clone();
+    for (program, code) in [(container.program(), 137), (container.program() - 1, 143)] {
+        let exit = remuda_api::link::ContainerExit::new(container.name.clone(), String::new(), program, code);
+        play.state.add_exit(container.node_id, exit);
+    }
+    play.restarts.insert(container.name.clone(), 1);
+    play.pass(1_000);
+    assert_eq!(play.web().rollout.reason, "s-web-1 failed: the process exited with code 137");
+    assert!(play.state.events.iter().any(|event| event.message == "restart 1: the process exited with code 137"));
+}
+
+#[test]
 fn a_spec_that_still_runs_is_remembered_however_often_others_follow() {
     let mut play = Play::new(quick(), 3);
     play.declare(quick(), 3, "bad");
