@@ -12,6 +12,7 @@ pub mod underlay;
 
 #[cfg(test)]
 pub(crate) mod tests {
+    mod arrivals;
     pub(crate) mod avoided;
     pub(crate) mod held;
     pub(crate) mod underlay;

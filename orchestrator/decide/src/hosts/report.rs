@@ -18,6 +18,9 @@ use crate::state::{Container, Copies, Crashes, Live, Loss, Node, Service, Stage,
 const TEXT_MAX_BYTES: usize = 1_024;
 /// Longest name of a state, or date.
 const WORD_MAX_BYTES: usize = 64;
+/// While this many hosts have yet to reach a server that has just started, a reconnecting host records no event. Each event
+/// starts a generation, which all hosts receive and report. The last hosts start one when they arrive or are declared dead.
+const UNHEARD_QUIET_MIN: usize = 32;
 
 /// Applies one report of host `node_id`.
 pub fn apply(state: &mut State, node_id: u32, report: &Report, now_ms: u64) {
@@ -89,6 +92,7 @@ pub fn host_state(state: &mut State, node_id: u32, standing: Standing, now_ms: u
     let is_avoided = matches!(standing.state, HostState::Suspect | HostState::Dead);
     // What is avoided is told to every host: a change that is seen there needs a generation of its own.
     let is_news = (live.state, live.is_avoided) != (standing.state, is_avoided);
+    let is_arrival = (live.state, live.is_avoided, standing.state) == (HostState::Suspect, false, HostState::Ready);
     let is_reachable = |state| matches!(state, HostState::Ready | HostState::ControlLost);
     if matches!(live.state, HostState::Suspect | HostState::Dead) && is_reachable(standing.state) {
         // 0 means that it always was.
@@ -104,7 +108,8 @@ pub fn host_state(state: &mut State, node_id: u32, standing: Standing, now_ms: u
     if node.loss != standing.loss {
         state.nodes.insert(node_id, Arc::new(Node { loss: standing.loss, ..Node::clone(&node) }));
     }
-    if is_news {
+    let are_many_unheard = || state.live.values().filter(|live| live.is_unheard()).count() >= UNHEARD_QUIET_MIN;
+    if is_news && !(is_arrival && are_many_unheard()) {
         let (kind, message) = event(standing);
         let name = node.name.clone();
         state.record(now_ms, kind, name, message);
