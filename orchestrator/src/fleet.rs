@@ -386,7 +386,9 @@ async fn write_reports(fleet: std::sync::Weak<Fleet>, mut queue: Reports) {
         let Some(fleet) = fleet.upgrade() else { return };
         let (reports, began) = (std::mem::take(&mut batch), Instant::now());
         let hosts: HashSet<u32> = reports.iter().map(|(node_id, _)| *node_id).collect();
+        let owner = fleet.clone();
         let outcome = fleet.change(move |state, now_ms| {
+            owner.liveness.excuse_late_hosts(state, now_ms);
             report::apply_all(state, reports.iter().map(|(node_id, said)| (*node_id, said)), now_ms);
             Ok::<(), ()>(())
         });

@@ -62,6 +62,17 @@ impl Liveness {
         self.detector().is_overloaded(self.now_ms())
     }
 
+    /// Gives the checks of late hosts the time that they get after a suspicion.
+    pub(crate) fn excuse_late_hosts(&self, state: &mut State, now_ms: u64) {
+        for (node_id, late_ms) in self.detector().take_late() {
+            let since_ms = now_ms.saturating_sub(self.now_ms().saturating_sub(late_ms));
+            state
+                .live
+                .entry(node_id)
+                .and_modify(|live| live.reachable_since_ms = since_ms.max(live.reachable_since_ms));
+        }
+    }
+
     pub fn connected(&self, node_id: u32) {
         self.detector().connected(node_id);
     }
@@ -211,6 +222,7 @@ async fn write(fleet: Arc<Fleet>, alarms: Vec<Alarm>) -> Vec<Alarm> {
         for (node_id, standing) in judge.liveness.news(state) {
             report::host_state(state, node_id, standing, now_ms);
         }
+        judge.liveness.excuse_late_hosts(state, now_ms);
         judge.liveness.tunnels().apply(state, now_ms);
         for alarm in &raised {
             let (kind, object, message) = said(state, alarm);

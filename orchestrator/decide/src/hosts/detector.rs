@@ -64,6 +64,8 @@ pub struct Detector {
     brake: Brake,
     overload: Overload,
     congestion: Congestion,
+    /// For [`Detector::take_late`].
+    late_ms: BTreeMap<u32, u64>,
 }
 
 /// What people must hear of once.
@@ -86,6 +88,7 @@ impl Detector {
             brake: Brake::default(),
             overload: Overload::default(),
             congestion: Congestion::default(),
+            late_ms: BTreeMap::new(),
         }
     }
 
@@ -128,6 +131,12 @@ impl Detector {
         self.overload.is_active(now_ms)
     }
 
+    /// The hosts that were late but not marked suspect since the last call, each with the last time at which it was.
+    /// They may have been cut off, so failed checks of and by them prove nothing.
+    pub fn take_late(&mut self) -> BTreeMap<u32, u64> {
+        std::mem::take(&mut self.late_ms)
+    }
+
     /// A host's report stream begins.
     pub fn connected(&mut self, node_id: u32) {
         if let Some(host) = self.hosts.get_mut(&node_id) {
@@ -167,6 +176,8 @@ impl Detector {
         let may_die = !self.is_overloaded(now_ms);
         let suspect_after_ms = if self.congestion.is_active(now_ms) { DEAD_AFTER_MS } else { SUSPECT_AFTER_MS };
         self.hosts.values_mut().for_each(|host| host.judge(suspect_after_ms, may_die, now_ms));
+        let late = self.hosts.iter().filter(|(_, host)| host.state() == HostState::Ready && host.is_late(now_ms));
+        self.late_ms.extend(late.map(|(node_id, _)| (*node_id, now_ms)));
         let mut alarms = self.lose(now_ms);
         let timeout_ms = self.control_lost_timeout_ms;
         let cut_off = self.hosts.iter_mut().filter_map(|(id, host)| host.cut_off_alarm(*id, timeout_ms, now_ms));
