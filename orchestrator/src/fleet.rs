@@ -85,6 +85,7 @@ pub struct Fleet {
     pub(crate) connections: crate::connections::ConnectionRecord,
     pub(crate) stats: remuda_stats::Statistics,
     pub(crate) problems: Mutex<Tracker>,
+    pub(crate) last_status: remuda_status::shared::SharedStatus,
     pub(crate) inspections: Mutex<Inspections>,
     pub(crate) deliveries: deliveries::Deliveries,
     /// Set when the environment is opened.
@@ -167,6 +168,7 @@ impl Fleet {
             orders: Orders::default(),
             connections: Default::default(),
             stats: Default::default(),
+            last_status: Default::default(),
             inspections: Mutex::default(),
             deliveries: Default::default(),
             images: OnceLock::new(),

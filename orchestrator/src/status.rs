@@ -8,6 +8,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use remuda_access::admission;
 use remuda_api::resource::status::FleetStatus;
@@ -27,7 +28,9 @@ use crate::servers::health;
 
 /// The status with all problems, or with those of `stacks`. It reads the whole state, so it must not run in an async task.
 pub(crate) fn assess(environments: &Environments, fleet: &Fleet, stacks: Option<BTreeSet<String>>) -> FleetStatus {
-    assess_state(environments, fleet, &fleet.observed_state(), stacks)
+    let is_shared = stacks.is_none();
+    let compute = || assess_state(environments, fleet, &fleet.observed_state(), stacks);
+    if is_shared { fleet.last_status.get(fleet.state().containers.len(), Instant::now(), compute) } else { compute() }
 }
 
 fn assess_state(

@@ -1,7 +1,8 @@
-//! Read-only reports about an environment. They are pure functions of its state.
+//! Read-only reports about an environment. Most are pure functions of its state.
 //!
 //! - [`overview`]: its health, and its problems with their next steps
 //! - [`inspections`]: what the agents have measured; [`tracker`]: when each problem began; [`metrics`]: the problems for Prometheus
+//! - [`shared`]: one recent status for all requests
 //! - [`notify`]: which problems to send to a notifier, and how
 //! - [`impact`]: what the failure of a host would do
 //! - [`events`]: which events concern a stack, a service or a host
@@ -15,5 +16,6 @@ pub mod metrics;
 pub mod notify;
 pub mod overview;
 mod protection;
+pub mod shared;
 pub mod source;
 pub mod tracker;
