@@ -10,7 +10,7 @@ use remuda_decide::state::State;
 use remuda_ingress::acme::credentials::{self, Credentials};
 use remuda_ingress::acme::{self, Account, RenewalInformation};
 use remuda_ingress::certificates::{self, Cipher};
-use remuda_ingress::delivery::{self, Bundle};
+use remuda_ingress::delivery::Bundle;
 use remuda_ingress::renewal::{Challenge, Suggestion};
 use remuda_ingress::{Table, renewal};
 use tokio::task::spawn_blocking;
@@ -32,7 +32,7 @@ const DELIVERY_MARGIN: Duration = Duration::from_millis(500);
 /// The proxy's configuration, if the host runs one.
 pub(crate) async fn bundle(fleet: &Arc<Fleet>, node_id: u32) -> Option<Arc<Bundle>> {
     let (fleet, state) = (fleet.clone(), fleet.state());
-    if !delivery::is_recipient(&state, node_id) {
+    if !fleet.ingress_recipients.contains(&state, node_id) {
         return None;
     }
     spawn_blocking(move || fleet.ingress_encoder.bundle_for(node_id, &state, &fleet.memory.routes, &fleet.vault))

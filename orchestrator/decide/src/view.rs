@@ -6,9 +6,10 @@ mod history;
 mod ports;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use remuda_api::moment::rfc3339;
-use remuda_api::resource::{Container, ContainerState, Health, Host, HostState, Port, Service, ServiceState, Stack};
+use remuda_api::resource::{Container, ContainerState, Health, Host, Port, Service, ServiceState, Stack};
 use remuda_api::spec::{NetworkMode, PublishMode, ServiceMode, ServiceSpec, StackSpec};
 use remuda_api::update::{Change, ChangeState};
 
@@ -44,8 +45,7 @@ pub fn container(state: &State, container: &state::Container) -> Container {
 
 /// What its host said last counts for nothing when that host is dead.
 pub fn shown_state(state: &State, container: &state::Container) -> ContainerState {
-    let is_dead = state.host_state(container.node_id) == HostState::Dead || state.is_lost(container.node_id);
-    match is_dead && container.node_id != 0 && !container.is_done {
+    match state.is_down(container.node_id) && container.node_id != 0 && !container.is_done {
         true if waits_for_data(state, container) => ContainerState::Pending,
         true => ContainerState::Failed,
         false => container.state(),
@@ -124,9 +124,15 @@ pub fn service(state: &State, service: &state::Service) -> Service {
     let behind = count(&|container| !container.is_current(service) && service.spec.schedule.is_none());
     let change = change::of(state, service, &containers);
     let (desired, port_error) = (desired(state, service), port_error(state, service));
-    let healthy = count(&|container| {
-        shown_state(state, container) == ContainerState::Running && shown_health(state, container) == Health::Healthy
-    });
+    let (mut running, mut healthy, mut unhealthy) = (0, 0, Vec::new());
+    for container in wanted.clone() {
+        let is_running = shown_state(state, container) == ContainerState::Running;
+        running += u32::from(is_running);
+        match shown_health(state, container) {
+            Health::Healthy => healthy += u32::from(is_running),
+            _ => unhealthy.push(container),
+        }
+    }
     let completed = count(&|container| container.is_done);
     let has_failed = |c: &state::Container| {
         c.health() == Health::Unhealthy || c.verdict.was_healthy || shown_state(state, c) == ContainerState::Failed
@@ -138,7 +144,7 @@ pub fn service(state: &State, service: &state::Service) -> Service {
         vip: service.vip.map(|vip| vip.to_string()),
         ports: ports(&service.spec),
         desired,
-        running: count(&|container| shown_state(state, container) == ContainerState::Running),
+        running,
         healthy,
         completed: service.spec.job.then_some(completed),
         state: match &change {
@@ -160,9 +166,9 @@ pub fn service(state: &State, service: &state::Service) -> Service {
         },
         reason: match service.rest {
             Some(rest) => Some(why_resting(service, rest)),
-            None => wanted
-                .clone()
-                .find_map(|c| reason(state, c).filter(|_| shown_health(state, c) != Health::Healthy))
+            None => unhealthy
+                .iter()
+                .find_map(|c| reason(state, c))
                 .or_else(|| port_error.clone())
                 .or_else(|| waiting::pulling(state, service))
                 .or_else(|| crate::traffic::port_handover::reason(service).map(str::to_owned))
@@ -219,7 +225,7 @@ fn why_resting(service: &state::Service, rest: Rest) -> String {
 
 /// What a stack's file does not change, one line each.
 pub fn resting(state: &State, stack: &str) -> Vec<String> {
-    let line = |service: &std::sync::Arc<state::Service>| {
+    let line = |service: &Arc<state::Service>| {
         let why = why_resting(service, service.rest?);
         Some(format!("service {} will not run because it is {why}", service.name))
     };
@@ -307,19 +313,27 @@ pub fn hosts(state: &State) -> Vec<Host> {
     let mut counts: BTreeMap<u32, u32> = BTreeMap::new();
     state.containers.values().for_each(|container| *counts.entry(container.node_id).or_default() += 1);
     let count = |id: &u32| counts.get(id).copied().unwrap_or(0);
-    let mut hosts: Vec<Host> = state.nodes.values().map(|node| host_with(state, node, count(&node.id))).collect();
+    let penalizing: Vec<_> = state.services.values().filter(|service| !service.penalties.is_empty()).collect();
+    let view = |node: &Arc<state::Node>| host_with(state, node, count(&node.id), penalizing.iter().copied());
+    let mut hosts: Vec<Host> = state.nodes.values().map(view).collect();
     hosts.sort_by(|a, b| a.name.cmp(&b.name));
     hosts
 }
 
 pub fn host(state: &State, node: &state::Node) -> Host {
     let containers = state.containers.values().filter(|container| container.node_id == node.id).count();
-    host_with(state, node, containers as u32)
+    host_with(state, node, containers as u32, state.services.values())
 }
 
-fn host_with(state: &State, node: &state::Node, containers: u32) -> Host {
+/// `services` must include those that have a penalty for the host.
+fn host_with<'a>(
+    state: &State,
+    node: &state::Node,
+    containers: u32,
+    services: impl Iterator<Item = &'a Arc<state::Service>>,
+) -> Host {
     let live = state.live.get(&node.id).cloned().unwrap_or_default();
-    let penalized = state.services.values().filter(|s| s.penalties.get(&node.id).is_some_and(|one| one.is_confirmed));
+    let penalized = services.filter(|s| s.penalties.get(&node.id).is_some_and(|one| one.is_confirmed));
     let penalties = penalized.map(|service| format!("containers of {} keep failing on this host", service.path()));
     Host {
         name: node.name.clone(),

@@ -48,10 +48,29 @@ struct Encoded {
 
 /// Whether a host runs a proxy, and may therefore have the private keys.
 pub fn is_recipient(state: &State, node_id: u32) -> bool {
-    let runs_proxy = |id| state.containers_of(id).any(|container| container.node_id == node_id);
-    state.ingress.is_enabled
-        && state.has_feature(node_id, FEATURE)
-        && service::proxy(state).is_some_and(|proxy| runs_proxy(proxy.id))
+    recipients(state).any(|id| id == node_id)
+}
+
+fn recipients(state: &State) -> impl Iterator<Item = u32> {
+    let proxy = state.ingress.is_enabled.then(|| service::proxy(state)).flatten();
+    let hosts = proxy.into_iter().flat_map(|proxy| state.containers_of(proxy.id)).map(|container| container.node_id);
+    hosts.filter(|node_id| state.has_feature(*node_id, FEATURE))
+}
+
+/// Answers [`is_recipient`] for all hosts from one search per revision.
+#[derive(Default)]
+pub struct Recipients {
+    last: Mutex<(u64, BTreeSet<u32>)>,
+}
+
+impl Recipients {
+    pub fn contains(&self, state: &State, node_id: u32) -> bool {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.0 != state.revision {
+            *last = (state.revision, recipients(state).collect());
+        }
+        last.1.contains(&node_id)
+    }
 }
 
 impl Encoder {

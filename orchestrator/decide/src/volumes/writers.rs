@@ -57,8 +57,17 @@ pub fn former_writers<'a>(state: &'a State, service: &Service, seat: u32) -> Vec
     if data.is_empty() {
         return Vec::new();
     }
-    let others = state.containers.values().filter(|other| other.service_id != service.id);
-    others.filter_map(|other| Some((&**other, given_up(state, other).intersection(&data).next()?.clone()))).collect()
+    let owners = state.services.values().filter(|other| other.id != service.id && may_have_given_up(other));
+    let writer = |other: &'a Container| Some((other, given_up(state, other).intersection(&data).next()?.clone()));
+    let mut writers: Vec<_> =
+        owners.flat_map(|other| state.containers_of(other.id)).filter_map(|c| writer(c)).collect();
+    writers.sort_by_key(|(container, _)| &container.name);
+    writers
+}
+
+/// False if [`given_up`] is empty for all containers of the service, so that those need not be read.
+fn may_have_given_up(service: &Service) -> bool {
+    !service.is_active() || service.history.iter().any(|earlier| !earlier.spec.engine.mounts.is_empty())
 }
 
 /// A container that a returned host has yet to stop, with data that its service has given up and `service` writes to.
