@@ -111,7 +111,7 @@ async fn feed(send: mpsc::Sender<Report>, mut seen: Seen, mut images: watch::Rec
         report.tunnels = seen.peers.paths();
         report.native = seen.peers.native().as_deref().map(crate::peers::tunnel::native::status::counts);
         report.images.clone_from(&images.borrow_and_update());
-        report.facts = told.changed_facts(seen.facts.borrow_and_update().clone());
+        report.facts = told.changed_facts(seen.facts.borrow_and_update().as_ref());
         report.encryption.clone_from(&seen.encryption.borrow_and_update());
         if seen.stats.has_changed().unwrap_or(false) {
             report.stats = seen.stats.borrow_and_update().sample();
@@ -155,13 +155,15 @@ struct Told {
 
 impl Told {
     fn report(&mut self, shown: &Shown, problems: Vec<String>) -> Report {
-        let now: BTreeMap<_, _> = shown.containers.iter().map(|c| (c.name.clone(), c.clone())).collect();
-        let containers = now.values().filter(|c| self.containers.get(&c.name) != Some(c)).cloned().collect();
-        let gone = self.containers.keys().filter(|name| !now.contains_key(*name)).cloned().collect();
+        let now: BTreeMap<_, _> = shown.containers.iter().map(|c| (c.name.as_str(), c)).collect();
+        let containers: Vec<ContainerStatus> =
+            now.values().copied().filter(|c| self.containers.get(&c.name) != Some(c)).cloned().collect();
+        let gone =
+            self.containers.extract_if(.., |name, _| !now.contains_key(name.as_str())).map(|(name, _)| name).collect();
+        self.containers.extend(containers.iter().map(|c| (c.name.clone(), c.clone())));
         // Before the first look at the host nothing is known, and nothing is claimed.
         let complete = shown.is_observed && !self.is_complete;
         self.is_complete |= complete;
-        self.containers = now;
         Report {
             generation: shown.generation,
             is_applied: shown.is_applied,
@@ -185,8 +187,8 @@ impl Told {
         self.checks = now.clone();
     }
 
-    fn changed_facts(&mut self, facts: Option<HostFacts>) -> Option<HostFacts> {
-        let changed = facts.filter(|facts| self.facts.as_ref() != Some(facts));
+    fn changed_facts(&mut self, facts: Option<&HostFacts>) -> Option<HostFacts> {
+        let changed = facts.filter(|facts| self.facts.as_ref() != Some(facts)).cloned();
         self.facts = changed.clone().or(self.facts.take());
         changed
     }

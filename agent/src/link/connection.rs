@@ -76,7 +76,6 @@ pub(super) fn channel(target: &Target, servers: Arc<Servers>, is_back: Arc<Notif
     let connector = service_fn(move |_| {
         let (config, servers, is_back) = (config.clone(), servers.clone(), is_back.clone());
         async move {
-            let config = config().map_err(|error| io::Error::other(format!("{error:#}")))?;
             let mut chosen = servers.chosen.subscribe();
             let (server, mut chosen_meanwhile) = (servers.current(), chosen.clone());
             let mut replaced = async move {
@@ -95,6 +94,7 @@ pub(super) fn channel(target: &Target, servers: Arc<Servers>, is_back: Arc<Notif
                 stream = dialled => stream?,
                 () = &mut replaced => return Err(leader_changed()),
             };
+            let config = config().map_err(|error| io::Error::other(format!("{error:#}")))?;
             stream.set_nodelay(true)?;
             if is_pinging {
                 notice_network_failure(&stream)?;
