@@ -105,7 +105,7 @@ impl Server for Fleet {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::time::Duration;
 
     use remuda_api::link::HostFacts;
@@ -123,7 +123,7 @@ mod tests {
     /// Several ticks of the loop.
     const MARGIN_MS: u64 = 500;
 
-    async fn open(dir: &std::path::Path) -> Arc<Fleet> {
+    pub(in crate::fleet) async fn open(dir: &std::path::Path) -> Arc<Fleet> {
         let (store, ca) = (RedbStore::open(&dir.join("state.redb")).unwrap(), pki::Ca::open(dir).unwrap());
         let (vault, timeout) = (Vault::of(&[0; 32]), Duration::from_secs(300));
         let fleet = Fleet::open(Arc::new(store), Arc::new(ca), vault, "192.0.2.1:8443".into(), timeout).await.unwrap();

@@ -56,3 +56,41 @@ impl Fleet {
         if errors.is_empty() { Ok(()) } else { Err(ChangeError::Quota(errors)) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use remuda_api::spec::{ServiceMode, ServiceSpec, StackSpec};
+    use remuda_decide::declare;
+    use remuda_decide::state::Author;
+
+    use super::*;
+    use crate::fleet::control::tests::open;
+
+    /// Declares two services that are not started, with so many replicas each.
+    fn declare_large(state: &mut State, replicas: u32) -> Result<(), Vec<remuda_api::resource::FieldError>> {
+        let (command, mode) = (Some(vec!["work".into()]), ServiceMode::Replicated { replicas: Some(replicas) });
+        let spec = ServiceSpec { command, mode, start_on_create: false, ..ServiceSpec::default() };
+        let services = [("a".into(), spec.clone()), ("b".into(), spec)].into();
+        declare::stack(state, &StackSpec { name: "s".into(), services, ..StackSpec::default() }, false).map(drop)
+    }
+
+    #[tokio::test]
+    async fn a_store_above_the_total_limits_opens_and_can_shrink_but_not_grow() {
+        let dir = tempfile::tempdir().unwrap();
+        let fleet = open(dir.path()).await;
+        // Only requests are limited.
+        fleet.tick(|state, _| declare_large(state, 90_000).unwrap()).await.unwrap();
+        fleet.close().await;
+
+        let fleet = open(dir.path()).await;
+        let old = fleet.state();
+        assert_eq!(old.services.values().map(|service| service.scale).sum::<u32>(), 180_000);
+        let request = |replicas| {
+            let author = Some(Author { actor: "key:admin".into(), host_access: true });
+            let notes = Notes { author, ..Notes::default() };
+            edit_as(&fleet, notes, &old, &mut State::clone(&old), |next| declare_large(next, replicas)).map(drop)
+        };
+        request(80_000).unwrap();
+        assert!(matches!(request(90_001), Err(ChangeError::Quota(_))));
+    }
+}
