@@ -185,7 +185,8 @@ fn scale_by_one(fleet: &HollowFleet, hosts: usize, stacks: usize, report: &mut R
         samples.push(busy_s - idle_s);
     }
     scale(0)?;
-    fleet.wait_running(containers as u64, LIMIT)?;
+    // A replica that is still stopping would count as moved in the next step.
+    wait_for("the added replicas are gone", LIMIT, || Ok((fleet.placements()?.len() == containers).then_some(())))?;
     Ok(samples)
 }
 
