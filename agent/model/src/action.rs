@@ -57,7 +57,7 @@ pub enum Action {
     PutFrontend(Frontend),
     RemoveFrontend(FrontendKey),
     /// TCP flows reset, connected UDP sockets destroyed, conntrack reaped: the backends are gone for good. Port 0 = all
-    /// there are at the address.
+    /// there are at the address. With another port, UDP sockets first wait for a replacement.
     BreakFlows {
         peers: Vec<SocketAddrV4>,
     },

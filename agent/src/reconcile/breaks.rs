@@ -1,19 +1,27 @@
 //! Connections to backends that are gone are broken beside the loop: that enters every namespace of the host, and news would wait.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::Parts;
-use crate::kernel::Breaker;
+use crate::kernel::{Breaker, KernelError};
 
 /// The news of the same death, on its way to names and to the fleet, goes first: this gets a third of its share of a core.
 const NICENESS: i32 = 5;
+/// How long UDP sockets stay connected to the port of a host that has lost its backend. It covers a replacement on that
+/// host, and limits the time without an error if the host has failed.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(30);
 
 /// Whose connections are not broken yet, oldest first. Clones are the same.
 #[derive(Clone, Default)]
-pub(super) struct Breaks(watch::Sender<Vec<Break>>);
+pub(super) struct Breaks(watch::Sender<Vec<Break>>, watch::Sender<Vacancies>);
+
+/// Ports of hosts that wait for a replacement, each with its deadline, earliest first.
+type Vacancies = VecDeque<(SocketAddrV4, Instant)>;
 
 struct Break {
     peer: SocketAddrV4,
@@ -24,6 +32,9 @@ struct Break {
 impl Breaks {
     pub(super) fn add(&self, peers: &[SocketAddrV4], reached: u64) {
         self.0.send_modify(|waiting| waiting.extend(peers.iter().map(|peer| Break { peer: *peer, reached })));
+        let deadline = Instant::now() + REPLACEMENT_TIME;
+        let ports = peers.iter().filter(|peer| peer.port() != 0);
+        self.1.send_modify(|vacancies| vacancies.extend(ports.map(|peer| (*peer, deadline))));
     }
 
     /// The last generation whose breaks are done, unless all are.
@@ -42,8 +53,9 @@ impl Breaks {
 
     /// Before these addresses serve again: their new connections would be broken with the old ones.
     pub(super) async fn done_with(&self, ips: impl Iterator<Item = Ipv4Addr>) {
-        if self.hold_at().is_some() {
+        if self.hold_at().is_some() || !self.1.borrow().is_empty() {
             let ips: BTreeSet<Ipv4Addr> = ips.collect();
+            self.1.send_modify(|vacancies| vacancies.retain(|(peer, _)| !ips.contains(peer.ip())));
             self.until(|waiting| waiting.iter().all(|one| !ips.contains(one.peer.ip()))).await;
         }
     }
@@ -51,13 +63,41 @@ impl Breaks {
     /// Does them until dropped; all that came during one go make the next.
     pub(super) async fn follow(self, parts: Parts) {
         loop {
-            self.until(|waiting| !waiting.is_empty()).await;
+            tokio::select! {
+                () = self.until(|waiting| !waiting.is_empty()) => {}
+                peers = self.unreplaced() => {
+                    if let Err(error) = with_breaker(&parts, move |breaker| breaker.destroy_udp_sockets(&peers)).await {
+                        tracing::warn!("{error}");
+                    }
+                    continue;
+                }
+            }
             let peers: Vec<_> = self.0.borrow().iter().map(|one| one.peer).collect();
             let count = peers.len();
-            if let Err(error) = break_flows(&parts, peers).await {
+            if let Err(error) = with_breaker(&parts, move |breaker| breaker.break_flows(&peers)).await {
                 tracing::warn!("{error}; these connections will time out instead");
             }
             self.0.send_modify(|waiting| drop(waiting.drain(..count)));
+        }
+    }
+
+    /// Waits for ports whose deadline has passed without a new backend on their host.
+    async fn unreplaced(&self) -> Vec<SocketAddrV4> {
+        let mut changes = self.1.subscribe();
+        loop {
+            let first = changes.borrow_and_update().front().map(|(_, deadline)| *deadline);
+            match first {
+                Some(deadline) => tokio::time::sleep_until(deadline).await,
+                None => drop(changes.changed().await),
+            }
+            let mut due = Vec::new();
+            self.1.send_modify(|vacancies| {
+                let count = vacancies.partition_point(|(_, deadline)| *deadline <= Instant::now());
+                due.extend(vacancies.drain(..count).map(|(peer, _)| peer));
+            });
+            if !due.is_empty() {
+                return due;
+            }
         }
     }
 
@@ -66,13 +106,16 @@ impl Breaks {
     }
 }
 
-async fn break_flows(parts: &Parts, peers: Vec<SocketAddrV4>) -> Result<(), String> {
+async fn with_breaker(
+    parts: &Parts,
+    task: impl FnOnce(Breaker) -> Result<(), KernelError> + Send + 'static,
+) -> Result<(), String> {
     let Some(breaker) = parts.dataplane().with(|kernel| Breaker::of(kernel)).await else { return Ok(()) };
     let (tell, told) = oneshot::channel();
     let work = move || {
         // SAFETY: no pointers. On Linux it holds for this thread and those it starts; refused, they are as urgent as all others.
         unsafe { libc::nice(NICENESS) };
-        let _ = tell.send(breaker.and_then(|breaker| breaker.break_flows(&peers))); // fails while the agent ends
+        let _ = tell.send(breaker.and_then(task)); // fails while the agent ends
     };
     std::thread::Builder::new()
         .name("remuda-breaks".into())
@@ -94,6 +137,18 @@ mod tests {
         assert_eq!((breaks.hold_at(), breaks.past(7).now_or_never()), (Some(7), None));
         breaks.0.send_modify(|waiting| drop(waiting.drain(..1)));
         assert_eq!((breaks.hold_at(), breaks.past(7).now_or_never()), (Some(8), Some(())));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn udp_sockets_are_destroyed_only_for_a_host_port_that_gets_no_replacement_in_time() {
+        let [replaced, moved, container] =
+            [(1, 53), (2, 53), (3, 0)].map(|(last, port)| SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, last), port));
+        let (breaks, start) = (Breaks::default(), Instant::now());
+        breaks.add(&[replaced, moved, container], 7);
+        breaks.0.send_replace(Vec::new());
+        breaks.done_with([*replaced.ip()].into_iter()).await;
+        assert_eq!((breaks.unreplaced().await, start.elapsed()), (vec![moved], REPLACEMENT_TIME));
+        assert!(tokio::time::timeout(REPLACEMENT_TIME * 2, breaks.unreplaced()).await.is_err());
     }
 
     #[test]

@@ -156,10 +156,14 @@ fn the_ipv6_relay_address_leads_only_to_the_port_that_a_socket_has_dialled() -> 
 }
 
 #[test]
-fn the_hosts_udp_sockets_reach_the_replacement_of_a_backend_in_its_own_network() -> Result<()> {
+fn the_hosts_udp_sockets_reach_the_replacement_of_a_backend_with_host_networking() -> Result<()> {
     let pair = Pair::new(135)?;
     pair.up()?;
-    let (host, at) = (pair.host(1), SocketAddrV4::new(underlay(1), 9000));
+    [1, 2].into_iter().try_for_each(|backend_host| replace_with_host_networking(&pair, backend_host))
+}
+
+fn replace_with_host_networking(pair: &Pair, backend_host: u8) -> Result<()> {
+    let (host, at) = (pair.host(1), SocketAddrV4::new(underlay(backend_host), 9000));
     let settings = FrontendSettings { is_off_overlay: true, ..FrontendSettings::default() };
     let set = |backends: &[u32]| {
         let mut action = frontend(FrontendKey::Published { protocol: 17, port: 8080 }, 70, at.port(), backends);
@@ -169,13 +173,14 @@ fn the_hosts_udp_sockets_reach_the_replacement_of_a_backend_in_its_own_network()
         action
     };
     let start = |id, name| {
-        let backend = Backend { id, endpoint_id: id, ip: underlay(1), host_network: true, ..pair.backend(1, 1) };
+        let backend =
+            Backend { id, endpoint_id: id, ip: *at.ip(), host_network: true, ..pair.backend(backend_host, 1) };
         pair.apply(1, &[Action::PutBackend(backend), set(&[id])])?;
-        Mirror::start(&host, name, at.into())
+        Mirror::start(&pair.host(backend_host), name, at.into())
     };
     pair.apply(1, &[Action::SetHost(HostConfig { published: vec![(17, 8080)], ..pair.config(1) })])?;
     let old = start(300, "old ")?;
-    let sockets = [connect(&host, ("127.0.0.1", 8080))?, connect(&host, ("192.0.2.1", at.port()))?];
+    let sockets = [connect(&host, ("127.0.0.1", 8080))?, connect(&host, (&at.ip().to_string(), at.port()))?];
     for socket in &sockets {
         assert_eq!(server_of(socket)?, "old ");
     }

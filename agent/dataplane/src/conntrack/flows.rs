@@ -40,7 +40,7 @@ impl Breaker {
 
     /// TCP connections to `gone` (port 0: to any of that address), and to what stands for them in IPv6, are reset and connected
     /// UDP sockets destroyed, in the caller's and every local endpoint's namespace; what the programs remember of flows to them is
-    /// forgotten. UDP sockets that are connected to this host itself stay.
+    /// forgotten. UDP sockets that are connected to a port of a host stay, because they reach the next listener there.
     pub fn break_flows(self, gone: &[SocketAddrV4]) -> Result<(), KernelError> {
         let (host, what) = (self.host, || format!("reset connections to {gone:?}"));
         let gone4: Vec<_> = gone.iter().map(|peer| (be(*peer.ip()), peer.port().to_be())).collect();
@@ -51,21 +51,37 @@ impl Breaker {
         forget_flows(self.v6, &gone6).attempt(what)?;
         let v6 = gone6.iter().map(|(ip, port)| SocketAddr::new(ip.octets().into(), *port));
         let peers: Vec<SocketAddr> = gone.iter().copied().map(SocketAddr::from).chain(v6).collect();
-        let own = ip_of(host.node_underlay_ip_be).into();
-        let mut broken = destroy_sockets_to(&peers, own).attempt(what)?;
-        for (endpoint, Namespace { cookie, path }) in self.namespaces {
-            let peers = peers.clone();
-            // Elsewhere or gone: its sockets went with it.
-            match inside(&path, move || if netns_cookie()? == cookie { destroy_sockets_to(&peers, own) } else { Ok(0) })
-            {
-                Ok(count) => broken += count,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!(%endpoint, %error, "cannot list the connections of this endpoint"),
-            }
-        }
-        tracing::debug!(?gone, broken, "reset connections to removed backends");
-        Ok(())
+        let udp: Vec<_> = peers.iter().copied().filter(|peer| peer.port() == 0).collect();
+        destroy_sockets(self.namespaces, &peers, &udp).attempt(what)
     }
+
+    /// Destroys the UDP sockets that [`Breaker::break_flows`] has left for ports of other hosts, so that their programs
+    /// connect again. Those for this host's own ports stay, because the kernel reports an error for each datagram.
+    pub fn destroy_udp_sockets(self, gone: &[SocketAddrV4]) -> Result<(), KernelError> {
+        let own = ip_of(self.host.node_underlay_ip_be);
+        let udp: Vec<_> = gone.iter().filter(|peer| *peer.ip() != own).map(|peer| SocketAddr::from(*peer)).collect();
+        destroy_sockets(self.namespaces, &[], &udp).attempt(|| format!("close UDP sockets to {gone:?}"))
+    }
+}
+
+/// Destroys the sockets with these peers in the caller's namespace and in those of the endpoints.
+fn destroy_sockets(
+    namespaces: BTreeMap<Ipv4Addr, Namespace>,
+    tcp: &[SocketAddr],
+    udp: &[SocketAddr],
+) -> io::Result<()> {
+    let mut broken = destroy_sockets_to(tcp, udp)?;
+    for (endpoint, Namespace { cookie, path }) in namespaces {
+        let (tcp, udp) = (tcp.to_vec(), udp.to_vec());
+        // Elsewhere or gone: its sockets went with it.
+        match inside(&path, move || if netns_cookie()? == cookie { destroy_sockets_to(&tcp, &udp) } else { Ok(0) }) {
+            Ok(count) => broken += count,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!(%endpoint, %error, "cannot list the connections of this endpoint"),
+        }
+    }
+    tracing::debug!(?tcp, ?udp, broken, "reset connections to removed backends");
+    Ok(())
 }
 
 /// All that is remembered of one width's flows.

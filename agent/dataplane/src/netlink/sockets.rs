@@ -29,23 +29,19 @@ const TCP_ALIVE: u32 = 1 << 1 | 1 << 3 | 1 << 4 | 1 << 8 | 1 << 9 | 1 << 11;
 /// Connected UDP sockets are ESTABLISHED (1).
 pub(super) const UDP_STATES: u32 = 1 << 1;
 
-/// Destroys, in the calling thread's network namespace, TCP sockets and connected UDP sockets whose peer is in `peers` (port
-/// 0: any of that address), IPv4 ones on v4 and v4-mapped v6 sockets alike; their programs get an error at once. Returns how
-/// many there were.
-///
-/// UDP sockets that are connected to this host's address `own` stay. The kernel refuses their datagrams while nothing listens,
-/// and they reach the next listener.
-pub(crate) fn destroy_sockets_to(peers: &[SocketAddr], own: IpAddr) -> io::Result<usize> {
+/// Destroys, in the calling thread's network namespace, TCP sockets and connected UDP sockets whose peer is in that protocol's
+/// list (port 0: any of that address), IPv4 ones on v4 and v4-mapped v6 sockets alike; their programs get an error at once.
+/// Returns how many there were.
+pub(crate) fn destroy_sockets_to(tcp: &[SocketAddr], udp: &[SocketAddr]) -> io::Result<usize> {
     let socket = open()?;
     let mut count = 0;
-    for (protocol, states) in [(libc::IPPROTO_TCP, TCP_STATES), (libc::IPPROTO_UDP, UDP_STATES)] {
-        let peers = Vec::from_iter(peers.iter().filter(|peer| protocol == libc::IPPROTO_TCP || peer.ip() != own));
+    for (protocol, states, peers) in [(libc::IPPROTO_TCP, TCP_STATES, tcp), (libc::IPPROTO_UDP, UDP_STATES, udp)] {
         for family in [libc::AF_INET, libc::AF_INET6] {
             let head = [family as u8, protocol as u8, 0, 0];
-            if in_use(family, protocol) == Some(0) {
+            if peers.is_empty() || in_use(family, protocol) == Some(0) {
                 continue;
             }
-            for id in sockets(&socket, head, states)?.iter().filter(|id| peers.iter().any(|peer| is_peer(id, **peer))) {
+            for id in sockets(&socket, head, states)?.iter().filter(|id| peers.iter().any(|peer| is_peer(id, *peer))) {
                 count += usize::from(destroy(&socket, head, states, id)?);
             }
         }
