@@ -51,6 +51,8 @@ pub struct Translator {
     generation: u64,
     /// The node ID of the last full assignment. 0 before the first.
     node_id: u32,
+    /// Whether the last translation found a pod whose connections are translated per packet.
+    had_per_packet_pods: bool,
 }
 
 impl Translator {
@@ -69,6 +71,7 @@ impl Translator {
             environment: Environment::default(),
             generation: 0,
             node_id: 0,
+            had_per_packet_pods: false,
         }
     }
 
@@ -163,7 +166,6 @@ impl Translator {
         }
         output.is_full = self.node_id != self.nodes.topology.own_id;
         self.node_id = self.nodes.topology.own_id;
-        let prefix = self.nodes.topology.prefix;
         if output.is_full || has_nodes {
             let current = fleet(&self.options, &self.extra, &self.nodes);
             output.delta.fleet = (output.is_full || fleet_before.as_ref() != Some(&current)).then_some(current);
@@ -172,10 +174,7 @@ impl Translator {
             self.nodes.send(&mut output);
         }
         let mut dirty = std::mem::take(&mut self.dirty);
-        let needs_drain = |service: &Service| {
-            !self.pods.per_packet.is_empty() || departures::is_per_packet(service, &self.nodes.topology)
-        };
-        self.store.departures.expire(&self.store.services, &self.store.pods, prefix, needs_drain, &mut dirty.services);
+        self.expire_departures(&mut dirty, has_nodes);
         if has_moved {
             dirty.pods.append(&mut self.store.keys(Kind::Pod));
             dirty.services.append(&mut self.store.keys(Kind::Service));
@@ -196,6 +195,17 @@ impl Translator {
             update: self.finish(Output::sorted(output.delta), output.is_full),
             warnings: output.warnings,
         }
+    }
+
+    fn expire_departures(&mut self, dirty: &mut Dirty, has_nodes: bool) {
+        let (Store { departures, services, pods, .. }, topology) = (&mut self.store, &self.nodes.topology);
+        let has_per_packet_pods = !self.pods.per_packet.is_empty();
+        let mut affected = departures.affected(&dirty.pods, &dirty.services);
+        if std::mem::replace(&mut self.had_per_packet_pods, has_per_packet_pods) != has_per_packet_pods || has_nodes {
+            affected.extend(departures.services().cloned());
+        }
+        let needs_drain = |service: &Service| has_per_packet_pods || departures::is_per_packet(service, topology);
+        departures.expire(affected, services, pods, topology.prefix, needs_drain, &mut dirty.services);
     }
 
     fn finish(&mut self, mut delta: Delta, is_full: bool) -> Option<Update> {

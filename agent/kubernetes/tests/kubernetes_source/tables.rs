@@ -85,6 +85,20 @@ fn after_a_selector_change_the_old_pods_drain_until_they_end_or_an_hour_has_pass
 }
 
 #[test]
+fn a_pod_that_has_left_drains_through_unrelated_changes_until_its_service_needs_no_drain() {
+    let (old, select) = ("10.244.1.2", |ip| slice("web-a", 8080, vec![ready(ip)]));
+    let mut cluster = Cluster::new();
+    cluster.put([web(), ready_pod(old, 1), select(old)]);
+    cluster.put([select("10.244.2.2")]);
+    for unrelated in [ready_pod(old, 2), ready_pod("10.244.3.2", 1), node(4)] {
+        cluster.put([unrelated]);
+        assert_eq!(cluster.desired().backends.values().count(), 2);
+    }
+    cluster.put([service("web", "10.96.0.20", json!({}))]);
+    assert_eq!(cluster.desired().backends.values().count(), 1);
+}
+
+#[test]
 fn a_pod_that_has_left_keeps_no_udp_flow_and_no_address_that_another_pod_has() {
     for (protocol, draining) in [("UDP", 0), ("TCP", 1)] {
         let ports = json!({ "ports": [{ "name": "", "port": 8080, "nodePort": 30080, "protocol": protocol }] });

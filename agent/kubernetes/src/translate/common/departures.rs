@@ -17,6 +17,9 @@ const DRAIN_TIME: Duration = Duration::from_secs(3600);
 pub(crate) struct Departures {
     /// For each Service, the former slices with only those endpoints, and the end of their drain time.
     by_service: BTreeMap<Key, Vec<(Slice, Duration)>>,
+    /// The Services to examine when a pod changes, and at a given time. Outdated entries go when they are used.
+    by_pod: BTreeMap<Key, BTreeSet<Key>>,
+    deadlines: BTreeSet<(Duration, Key)>,
     now: Duration,
 }
 
@@ -50,10 +53,25 @@ impl Departures {
         earlier.push((slice, self.now + DRAIN_TIME));
     }
 
-    /// Removes the endpoints whose time is over or whose pod or Service has ended, and adds their Services to `changed`.
-    /// Every translation scans the records, so only those of Services that `needs_drain` are kept.
+    /// The Services whose records can have expired, given the pods and Services that have changed.
+    pub(crate) fn affected(&mut self, pods: &BTreeSet<Key>, services: &BTreeSet<Key>) -> BTreeSet<Key> {
+        let mut affected: BTreeSet<Key> = pods.iter().filter_map(|pod| self.by_pod.remove(pod)).flatten().collect();
+        affected.extend(services.iter().filter(|service| self.by_service.contains_key(*service)).cloned());
+        while self.deadlines.first().is_some_and(|(end, _)| *end <= self.now) {
+            affected.extend(self.deadlines.pop_first().map(|(_, service)| service));
+        }
+        affected
+    }
+
+    pub(crate) fn services(&self) -> impl Iterator<Item = &Key> {
+        self.by_service.keys()
+    }
+
+    /// Removes the endpoints of the `affected` Services whose time is over or whose pod or Service has ended, and adds their
+    /// Services to `changed`. Only the records of Services that `needs_drain` are kept.
     pub(crate) fn expire(
         &mut self,
+        affected: BTreeSet<Key>,
         services: &BTreeMap<Key, Box<Service>>,
         pods: &BTreeMap<Key, Box<Pod>>,
         prefix: Option<Prefix>,
@@ -68,10 +86,11 @@ impl Departures {
                 .filter(|pod| pod.ip.is_some() && pod.ip == short(prefix, one.ip));
             pod.is_some_and(|pod| pod.needs_address || matches!(pod.readiness, Readiness::Since(_)))
         };
-        self.by_service.retain(|service, slices| {
-            if !services.get(service).is_some_and(|service| needs_drain(service)) {
-                changed.insert(service.clone());
-                return false;
+        for service in affected {
+            let Some(mut slices) = self.by_service.remove(&service) else { continue };
+            if !services.get(&service).is_some_and(|service| needs_drain(service)) {
+                changed.insert(service);
+                continue;
             }
             slices.retain_mut(|(slice, end)| {
                 if retain(slice, |one| self.now < *end && is_running(one)) {
@@ -79,8 +98,14 @@ impl Departures {
                 }
                 !slice.endpoints.is_empty()
             });
-            !slices.is_empty()
-        });
+            for pod in slices.iter().flat_map(|(slice, _)| &slice.endpoints).filter_map(|one| one.pod.as_ref()) {
+                self.by_pod.entry(pod.clone()).or_default().insert(service.clone());
+            }
+            if let Some(end) = slices.iter().map(|(_, end)| *end).min() {
+                self.deadlines.insert((end, service.clone()));
+                self.by_service.insert(service, slices);
+            }
+        }
     }
 }
 
