@@ -107,12 +107,13 @@ impl State {
         }
     }
 
-    /// Why a container has ended a run. One that was restarted at once has no reason in its status any more.
+    /// Why a container has ended a run. One that was restarted at once has no reason in its status any more, and
+    /// its runtime may have reported no code for that run.
     pub fn exit_reason(&self, container: &Container, status: &ContainerStatus) -> String {
         let exits = self.live.get(&container.node_id).into_iter().flat_map(|live| live.exits.iter());
         match exits.rev().find(|exit| exit.name == container.name && exit.spec_revision == container.program()) {
             _ if !status.reason.is_empty() => status.reason.clone(),
-            Some(exit) => format!("the process exited with code {}", exit.code),
+            Some(exit) => format!("the process exited (last reported code: {})", exit.code),
             None => "the process exited".to_owned(),
         }
     }
