@@ -62,14 +62,15 @@ impl Liveness {
         self.detector().is_overloaded(self.now_ms())
     }
 
-    /// Gives the checks of late hosts the time that they get after a suspicion.
+    /// Gives the checks of late hosts the time that they get after a suspicion. Each change repeats it, because an earlier one
+    /// may not have been stored.
     pub(crate) fn excuse_late_hosts(&self, state: &mut State, now_ms: u64) {
-        for (node_id, late_ms) in self.detector().take_late() {
-            let since_ms = now_ms.saturating_sub(self.now_ms().saturating_sub(late_ms));
-            state
-                .live
-                .entry(node_id)
-                .and_modify(|live| live.reachable_since_ms = since_ms.max(live.reachable_since_ms));
+        for (node_id, late_ms) in self.detector().late_hosts() {
+            let since_ms = now_ms.saturating_sub(self.now_ms().saturating_sub(*late_ms));
+            // The two clocks are read at different times, so the same heartbeat can appear slightly later.
+            if state.live.get(node_id).is_some_and(|live| since_ms > live.reachable_since_ms + detector::TICK_MS) {
+                state.live.entry(*node_id).and_modify(|live| live.reachable_since_ms = since_ms);
+            }
         }
     }
 

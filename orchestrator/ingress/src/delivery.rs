@@ -57,7 +57,8 @@ fn recipients(state: &State) -> impl Iterator<Item = u32> {
     hosts.filter(|node_id| state.has_feature(*node_id, FEATURE))
 }
 
-/// Answers [`is_recipient`] for all hosts from one search per revision.
+/// Answers [`is_recipient`] for all hosts from one search per revision. It is separate from [`Encoder`], whose lock is held
+/// too long for an async task.
 #[derive(Default)]
 pub struct Recipients {
     last: Mutex<(u64, BTreeSet<u32>)>,

@@ -56,6 +56,8 @@ pub const CONTROL_LOST_TIMEOUT_MS: u64 = 300_000;
 /// How long after its last report a host counts as alive because the server runs on it. That covers a machine that
 /// swaps, and limits the outage if the host's agent and network have really failed.
 const OWN_HOST_GRACE_MS: u64 = 60_000;
+/// How long a late heartbeat is remembered. That is longer than the time that checks get after it.
+const LATE_KEPT_MS: u64 = 60_000;
 
 pub struct Detector {
     hosts: BTreeMap<u32, Host>,
@@ -64,7 +66,7 @@ pub struct Detector {
     brake: Brake,
     overload: Overload,
     congestion: Congestion,
-    /// For [`Detector::take_late`].
+    /// For [`Detector::late_hosts`].
     late_ms: BTreeMap<u32, u64>,
 }
 
@@ -131,10 +133,10 @@ impl Detector {
         self.overload.is_active(now_ms)
     }
 
-    /// The hosts that were late but not marked suspect since the last call, each with the last time at which it was.
+    /// The hosts that were late but not marked suspect in the last minute, each with the last time at which it was.
     /// They may have been cut off, so failed checks of and by them prove nothing.
-    pub fn take_late(&mut self) -> BTreeMap<u32, u64> {
-        std::mem::take(&mut self.late_ms)
+    pub fn late_hosts(&self) -> &BTreeMap<u32, u64> {
+        &self.late_ms
     }
 
     /// A host's report stream begins.
@@ -178,6 +180,7 @@ impl Detector {
         self.hosts.values_mut().for_each(|host| host.judge(suspect_after_ms, may_die, now_ms));
         let late = self.hosts.iter().filter(|(_, host)| host.state() == HostState::Ready && host.is_late(now_ms));
         self.late_ms.extend(late.map(|(node_id, _)| (*node_id, now_ms)));
+        self.late_ms.retain(|_, late_ms| now_ms.saturating_sub(*late_ms) < LATE_KEPT_MS);
         let mut alarms = self.lose(now_ms);
         let timeout_ms = self.control_lost_timeout_ms;
         let cut_off = self.hosts.iter_mut().filter_map(|(id, host)| host.cut_off_alarm(*id, timeout_ms, now_ms));

@@ -308,16 +308,17 @@ fn while_many_heartbeats_are_late_no_host_is_suspected_and_a_dead_one_is_found_i
     let (mut fleet, late): (_, Vec<u32>) = (Fleet::of(70), (1..=30).collect());
     assert_eq!(fleet.set(&late, Silent).run(2_000).state(1), HostState::Suspect);
     fleet.set(&late, Reports).run(500).set(&[40], Silent);
-    assert!(fleet.detector.take_late().is_empty());
+    assert!(fleet.detector.late_hosts().is_empty());
     for _ in 0..2 {
         assert_eq!(fleet.set(&late, Silent).run(2_000).state(1), HostState::Ready);
         fleet.set(&late, Reports).run(500);
-        let found = fleet.detector.take_late();
+        let found = fleet.detector.late_hosts();
         assert!(found.keys().copied().eq((1..=30).chain([40])), "{found:?}");
         assert!((fleet.now_ms - 600..fleet.now_ms).contains(&found[&1]), "{found:?}");
     }
     assert_eq!((fleet.state(40), fleet.verdict(40).loss), (HostState::Dead, Loss::Lost));
     assert_eq!(fleet.run(5_000).set(&[1], Silent).run(2_000).state(1), HostState::Suspect);
+    assert!(fleet.run(LATE_KEPT_MS).detector.late_hosts().is_empty());
 }
 
 #[test]
