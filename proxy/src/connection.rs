@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use crate::blocks::unless_blocked;
 use crate::forward::failed;
 use crate::log::Access;
 use crate::metrics::Reason;
@@ -226,6 +227,9 @@ impl Target {
 }
 
 async fn forward(mut stream: Box<dyn Stream>, client: Arc<Client>, target: Target) {
+    if let Some(blocked) = client.blocked(client.peer()) {
+        return client.log_blocked(blocked);
+    }
     let Target { protocol, host, route, position } = target;
     let access = Access { client: Some(client.peer()), protocol: protocol.as_str(), host, ..Access::default() };
     let access = client.shared().table().settings.access_log.then(|| Box::new(access));
@@ -247,7 +251,12 @@ async fn forward(mut stream: Box<dyn Stream>, client: Arc<Client>, target: Targe
                 }
                 None => &mut backend,
             };
-            record.bytes = relay((&mut *stream, Bytes::new()), (backend, Bytes::new())).await;
+            let client = &record.client;
+            let relayed = relay((&mut *stream, Bytes::new()), (backend, Bytes::new()));
+            match unless_blocked(&client.shared().blocks, client.named(client.peer()), relayed).await {
+                Some(bytes) => record.bytes = bytes,
+                None => client.log_blocked(client.peer()),
+            }
         }
         Err(failure) => drop(failed(&mut record, failure)),
     }

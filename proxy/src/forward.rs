@@ -1,5 +1,8 @@
 //! Sends a request to the backends of its route.
 
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
@@ -9,10 +12,11 @@ use hyper_util::rt::TokioIo;
 use remuda_routes::NOOP_UPSTREAM;
 
 use crate::backend::{Failure, Outgoing, Payload, Transport, Upload, plain};
+use crate::blocks::unless_blocked;
 use crate::exchange::{Origin, Routed};
 use crate::headers;
 use crate::middleware::Permit;
-use crate::record::Record;
+use crate::record::{Client, Record};
 use crate::relay::relay;
 use crate::socket::Socket;
 
@@ -63,7 +67,8 @@ pub(crate) async fn forward(
     }
     if let (Some(upgraded), Some(backend)) = (upgrade, outgoing.tunnel) {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-        tokio::spawn(tunnel(upgraded, *backend, std::mem::take(&mut record.permits)));
+        let permits = std::mem::take(&mut record.permits);
+        tokio::spawn(tunnel(upgraded, *backend, (record.client.clone(), routed.client), permits));
     }
     response
 }
@@ -81,10 +86,18 @@ pub(crate) fn failed(record: &mut Record, failure: Failure) -> Response<Payload>
     record.reject(&failure)
 }
 
-/// The permits count the tunnel as a request in progress.
-async fn tunnel(upgraded: OnUpgrade, (mut backend, from_backend): (Transport, Bytes), _permits: Vec<Permit>) {
+/// The permits count the tunnel as a request in progress. `original` is the client of that request.
+async fn tunnel(
+    upgraded: OnUpgrade,
+    (mut backend, from_backend): (Transport, Bytes),
+    (owner, original): (Arc<Client>, IpAddr),
+    _permits: Vec<Permit>,
+) {
     let Ok(Ok(parts)) = upgraded.await.map(|upgraded| upgraded.downcast::<TokioIo<Socket>>()) else { return };
     let mut client = parts.io.into_inner();
     client.stop_scanning();
-    relay((&mut client, parts.read_buf), (&mut backend, from_backend)).await;
+    let relayed = relay((&mut client, parts.read_buf), (&mut backend, from_backend));
+    if unless_blocked(&owner.shared().blocks, owner.named(original), relayed).await.is_none() {
+        owner.log_blocked(owner.blocked(original).unwrap_or(original));
+    }
 }

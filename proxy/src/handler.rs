@@ -30,6 +30,8 @@ const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
 enum Unrouted {
     Rejected(StatusCode, Reason, &'static str),
     NotFound,
+    /// The connection stays open, because a trusted proxy shares it among its clients.
+    Blocked(IpAddr),
     /// The proxy itself has the answer.
     Text(Bytes),
 }
@@ -86,6 +88,10 @@ fn answer(record: &Record, request: &Parts, unrouted: Unrouted) -> Response<Payl
             record.log_error(Reason::NoRoute, &format!("no route on {entry_point} matches {host}{path}"));
             plain(StatusCode::NOT_FOUND)
         }
+        Unrouted::Blocked(client) => {
+            record.client.log_blocked(client);
+            plain(StatusCode::FORBIDDEN)
+        }
         Unrouted::Text(text) => plain(StatusCode::OK).map(|_| Payload::Whole(text)),
     }
 }
@@ -107,6 +113,9 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<(Routed, Stack
     let (hop, client) = set_forwarding_headers(connection, &table, request, &authority);
     if let Some(access) = &mut record.access {
         access.client = Some(client);
+    }
+    if let Some(blocked) = connection.blocked(client) {
+        return Err(Unrouted::Blocked(blocked));
     }
     let (bad_path, keeps_slashes) =
         (|problem| bad_request(Reason::BadPath, problem), table.settings.keep_repeated_slashes);

@@ -6,6 +6,7 @@
 mod activity;
 mod backend;
 mod batch;
+mod blocks;
 mod builder;
 mod certificates;
 mod connection;

@@ -50,6 +50,7 @@ pub(crate) enum Reason {
     NoBackend,
     BodyTooLarge,
     AuthFailed,
+    Blocked,
     BackendFailed,
 }
 
@@ -69,6 +70,7 @@ pub(crate) const REASONS: [&str; Reason::BackendFailed as usize + 1] = [
     "no_backend",
     "body_too_large",
     "auth_failed",
+    "blocked",
     "backend_failed",
 ];
 

@@ -10,6 +10,7 @@ use remuda_routes::{EntryPoint, Settings};
 
 use crate::activity::Activity;
 use crate::backend::Logins;
+use crate::blocks::NamedClients;
 use crate::exchange::Origin;
 use crate::headers;
 use crate::log::{Access, shortened};
@@ -41,6 +42,20 @@ impl Client {
 
     pub(crate) fn peer(&self) -> IpAddr {
         self.admission.peer
+    }
+
+    /// The addresses that the kernel has not checked against the blocks. `original` is the client of a request.
+    pub(crate) fn named(&self, original: IpAddr) -> NamedClients {
+        [self.admission.is_named.then_some(self.peer()), (original != self.peer()).then_some(original)]
+    }
+
+    /// The first of [`Client::named`] that is blocked.
+    pub(crate) fn blocked(&self, original: IpAddr) -> Option<IpAddr> {
+        self.named(original).into_iter().flatten().find(|client| self.shared().blocks.borrow().contains(*client))
+    }
+
+    pub(crate) fn log_blocked(&self, client: IpAddr) {
+        self.shared().log.error(Reason::Blocked, client, "the client is blocked");
     }
 
     pub(crate) fn log_error(&self, reason: Reason, detail: &str) {

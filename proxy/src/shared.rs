@@ -6,6 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use tokio::sync::watch;
+
+use crate::blocks::Blocks;
 use crate::lock::lock;
 use crate::log::Log;
 use crate::options::{Limits, Options};
@@ -20,6 +23,7 @@ pub(crate) struct Shared {
     pub is_draining: AtomicBool,
     /// The open client connections of each worker.
     pub loads: Box<[AtomicUsize]>,
+    pub blocks: watch::Sender<Blocks>,
     clients: Mutex<HashMap<IpAddr, usize>>,
     table: RwLock<Arc<Table>>,
 }
@@ -29,13 +33,16 @@ pub(crate) struct Admission {
     pub shared: Arc<Shared>,
     pub peer: IpAddr,
     pub worker: usize,
+    /// `peer` comes from a PROXY protocol header.
+    pub is_named: bool,
 }
 
 impl Shared {
     pub(crate) fn new(options: &Options) -> Shared {
         let loads = (0..options.workers.max(1)).map(|_| AtomicUsize::new(0)).collect();
-        let (log, is_draining, clients, table) = Default::default();
-        Shared { limits: options.limits, health_port: options.health_port, log, is_draining, loads, clients, table }
+        let (log, is_draining, blocks, clients, table) = Default::default();
+        let Options { limits, health_port, .. } = *options;
+        Shared { limits, health_port, log, is_draining, loads, blocks, clients, table }
     }
 
     pub(crate) fn table(&self) -> Arc<Table> {
@@ -67,7 +74,7 @@ impl Shared {
         self.count_client(peer)?;
         let worker = (0..self.loads.len()).min_by_key(|worker| self.loads[*worker].load(Relaxed)).unwrap_or(0);
         self.loads[worker].fetch_add(1, Relaxed);
-        Ok(Admission { shared: self.clone(), peer, worker })
+        Ok(Admission { shared: self.clone(), peer, worker, is_named: false })
     }
 
     fn count_client(&self, peer: IpAddr) -> Result<(), &'static str> {
@@ -95,6 +102,7 @@ impl Admission {
     pub(crate) fn transfer(&mut self, client: IpAddr) -> Result<(), &'static str> {
         self.shared.count_client(client)?;
         self.shared.release_client(std::mem::replace(&mut self.peer, client));
+        self.is_named = true;
         Ok(())
     }
 }

@@ -11,6 +11,7 @@ use tokio::io::BufReader;
 use tokio::net::UnixStream;
 
 use super::message::{Applied, Request, Status, read_line, write_line};
+use crate::blocks::BlockUpdate;
 use crate::metrics::Stats;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,6 +36,7 @@ enum Call<'a> {
     TakeResponses,
     ExchangeLoad(&'a [(u32, u32)]),
     Drain,
+    Blocks(&'a BlockUpdate),
 }
 
 /// Connects to the control socket of that name in the calling thread's network namespace.
@@ -83,6 +85,12 @@ impl Client {
         self.call(&Call::Drain).await
     }
 
+    /// Changes the blocked networks. Returns false, and changes nothing, if the update must be complete because the
+    /// last complete one did not come over this connection.
+    pub async fn change_blocks(&mut self, update: &BlockUpdate) -> io::Result<bool> {
+        self.call(&Call::Blocks(update)).await
+    }
+
     async fn call<T: DeserializeOwned>(&mut self, call: &Call<'_>) -> io::Result<T> {
         let attempts = async {
             // The session is out of `self` during a call, so a cancelled call leaves no half-written request behind.
@@ -114,6 +122,7 @@ impl Session {
             Call::TakeResponses => Request::TakeResponses,
             Call::ExchangeLoad(weights) => Request::ExchangeLoad(weights.to_vec()),
             Call::Drain => Request::Drain,
+            Call::Blocks(update) => Request::Blocks((*update).clone()),
         };
         write_line(&mut self.stream, serde_json::to_vec(&request)?).await?;
         let reply: Result<T, String> = serde_json::from_slice(&read_line(&mut self.stream).await?)?;

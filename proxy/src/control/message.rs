@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
+use crate::blocks::BlockUpdate;
+
 /// About 100,000 routes with their certificates.
 const LINE_MAX_BYTES: u64 = 512 << 20;
 
@@ -21,6 +23,7 @@ pub(super) enum Request {
     TakeResponses,
     ExchangeLoad(Vec<(u32, u32)>),
     Drain,
+    Blocks(BlockUpdate),
 }
 
 /// The reply to an update, which is live by then.

@@ -14,6 +14,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Mutex;
 
 use super::message::{Applied, Request, Status, read_line, write_line};
+use crate::blocks::{BlockSets, BlockUpdate};
 use crate::builder::Builder;
 use crate::listener::Listeners;
 use crate::metrics::Stats;
@@ -31,6 +32,8 @@ pub(crate) struct Controller {
     shared: Arc<Shared>,
     resolver: Arc<Resolver>,
     state: Mutex<State>,
+    /// With the connection that sent the last complete update of them.
+    blocks: Mutex<(BlockSets, Option<u64>)>,
 }
 
 struct State {
@@ -46,7 +49,7 @@ impl Controller {
     pub(crate) fn new(shared: Arc<Shared>, listeners: Listeners) -> Controller {
         let state =
             State { builder: Builder::default(), listeners, problems: Vec::new(), author: None, is_stopping: false };
-        Controller { shared, resolver: Arc::default(), state: Mutex::new(state) }
+        Controller { shared, resolver: Arc::default(), state: Mutex::new(state), blocks: Mutex::default() }
     }
 
     pub(crate) async fn serve(self: Arc<Self>, socket: UnixListener) {
@@ -89,6 +92,7 @@ impl Controller {
             drop(line);
             let reply = match request {
                 Ok(Request::Update(update)) => encode(self.apply(*update, id).await),
+                Ok(Request::Blocks(update)) => encode(Ok(self.change_blocks(update, id).await)),
                 Ok(Request::Status) => encode(Ok(self.status().await)),
                 Ok(Request::Drain) => {
                     self.shared.is_draining.store(true, Relaxed);
@@ -134,6 +138,19 @@ impl Controller {
         problems.extend(invalid.into_iter().chain(state.builder.problems()));
         state.problems.clone_from(&problems);
         Ok(Applied { problems })
+    }
+
+    async fn change_blocks(&self, update: BlockUpdate, id: u64) -> bool {
+        let (sets, author) = &mut *self.blocks.lock().await;
+        if !update.is_complete && *author != Some(id) {
+            return false;
+        }
+        *author = Some(id);
+        let current = self.shared.blocks.borrow().clone();
+        if let Some(next) = sets.apply(&current, update) {
+            self.shared.blocks.send_replace(next);
+        }
+        true
     }
 
     async fn status(&self) -> Status {

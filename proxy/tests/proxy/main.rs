@@ -3,6 +3,7 @@
 mod differential;
 mod fixture;
 mod proxy_balancer;
+mod proxy_blocks;
 mod proxy_bodies;
 mod proxy_forward_auth;
 mod proxy_forwarding;

@@ -1,0 +1,115 @@
+//! Blocked clients behind a trusted proxy.
+
+use remuda_proxy::control::BlockUpdate;
+use remuda_routes::{EntryPoint, Protocol};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+use crate::fixture::*;
+
+const HEADER: &str = "PROXY TCP4 192.0.2.1 192.0.2.2 1 80\r\n";
+
+fn update(is_complete: bool, networks: &[&str], expires_ms: u64) -> BlockUpdate {
+    let mut update = BlockUpdate::default();
+    update.is_complete = is_complete;
+    update.sets.insert("set".into(), (networks.iter().map(|network| network.parse().unwrap()).collect(), expires_ms));
+    update
+}
+
+async fn block(ingress: &mut Ingress, networks: &[&str], expires_ms: u64) {
+    assert!(ingress.control.change_blocks(&update(true, networks, expires_ms)).await.unwrap());
+}
+
+async fn trust_loopback(ingress: &mut Ingress) {
+    ingress.config.settings.trusted_proxies = vec!["127.0.0.1".parse().unwrap()];
+    ingress.config.settings.proxy_protocol_from = vec!["127.0.0.1".parse().unwrap()];
+    ingress.apply().await;
+}
+
+#[tokio::test]
+async fn a_blocked_client_gets_403_on_an_open_connection_that_others_keep_using() {
+    let (mut ingress, _) = Ingress::serving(vec![]).await;
+    trust_loopback(&mut ingress).await;
+    let mut connection = http1_client(TcpStream::connect(ingress.http).await.unwrap()).await;
+    let mut status = async |client: &str| {
+        let mut request = request("GET", "/", full(""));
+        request.headers_mut().insert("x-forwarded-for", client.parse().unwrap());
+        soon(connection.ready()).await.unwrap();
+        let response = soon(connection.send_request(request)).await.unwrap();
+        let status = response.status().as_u16();
+        text(response).await;
+        status
+    };
+    assert_eq!(status("192.0.2.1").await, 200);
+    block(&mut ingress, &["192.0.2.0/28", "2001:db8::/32"], u64::MAX).await;
+    for client in ["192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1", "198.51.100.1, 192.0.2.1"] {
+        assert_eq!(status(client).await, 403, "{client}");
+    }
+    for client in ["192.0.2.16", "192.0.2.1, 198.51.100.1"] {
+        assert_eq!(status(client).await, 200, "{client}");
+    }
+    ingress.wait_for_log(r#""client":"192.0.2.1","error":"blocked""#).await;
+
+    let mut exempt = BlockUpdate::default();
+    exempt.exempt = Some(vec!["192.0.2.2".parse().unwrap()]);
+    assert!(ingress.control.change_blocks(&exempt).await.unwrap());
+    assert_eq!((status("192.0.2.1").await, status("192.0.2.2").await), (403, 200));
+    block(&mut ingress, &["192.0.2.0/28"], 1).await;
+    assert_eq!(status("192.0.2.1").await, 200, "it has expired");
+}
+
+#[tokio::test]
+async fn only_clients_that_a_trusted_proxy_names_are_checked() {
+    let (mut ingress, _) = Ingress::serving(vec![]).await;
+    block(&mut ingress, &["192.0.2.1", "127.0.0.0/8"], 0).await;
+    assert_has(&ingress.send("GET /", "X-Forwarded-For: 192.0.2.1\r\n").await, &["200 OK"]);
+    trust_loopback(&mut ingress).await;
+    assert_has(&ingress.get("/").await, &["200 OK"]);
+    let named = format!("{HEADER}GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n");
+    assert_has(&ingress.raw(&named).await, &["403 Forbidden"]);
+
+    let removal = update(false, &[], 0);
+    assert!(!control_client(&ingress.socket).change_blocks(&removal).await.unwrap(), "it has another base");
+    assert_has(&ingress.raw(&named).await, &["403 Forbidden"]);
+    assert!(ingress.control.change_blocks(&removal).await.unwrap());
+    assert_has(&ingress.raw(&named).await, &["200 OK"]);
+}
+
+#[tokio::test]
+async fn a_block_closes_the_streams_and_tunnels_of_its_client() {
+    let echo = listen(|mut stream| async move {
+        read_until(&mut stream, "\r\n\r\n").await;
+        stream.write_all(b"HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\n").await.unwrap();
+        let (mut from, mut to) = stream.split();
+        let _ = tokio::io::copy(&mut from, &mut to).await;
+    })
+    .await;
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[echo]).entry_points = vec![EntryPoint::HTTP];
+    ingress.route("raw", "HostSNI(`*`)", &[echo]).entry_points =
+        vec![EntryPoint { port: 443, protocol: Protocol::Tcp }];
+    trust_loopback(&mut ingress).await;
+    let upgrade = "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: upgrade\r\nUpgrade: echo\r\n";
+    let mut streams = Vec::new();
+    for client in ["192.0.2.1", "192.0.2.7"] {
+        for (address, start) in [
+            (ingress.http, format!("{upgrade}X-Forwarded-For: {client}\r\n\r\n")),
+            (ingress.https, format!("{}\r\n\r\n", HEADER.replace("192.0.2.1", client))),
+        ] {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(start.as_bytes()).await.unwrap();
+            assert_has(&read_until(&mut stream, "\r\n\r\n").await, &["101"]);
+            streams.push(stream);
+        }
+    }
+    block(&mut ingress, &["192.0.2.1"], 0).await;
+    let mut late = TcpStream::connect(ingress.https).await.unwrap();
+    late.write_all(format!("{HEADER}\r\n\r\n").as_bytes()).await.unwrap();
+    for stream in streams[..2].iter_mut().chain([&mut late]) {
+        assert_eq!(read_to_end(stream).await, "");
+    }
+    for stream in &mut streams[2..] {
+        stream.write_all(b"ping").await.unwrap();
+        read_until(stream, "ping").await;
+    }
+}
