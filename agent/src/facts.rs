@@ -94,6 +94,7 @@ fn underlay_texts(uplinks: &Uplinks) -> (String, String) {
 const FEATURES: &[&str] = &[
     remuda_api::link::PACKED_FEATURE,
     remuda_api::link::DATA_SOURCES_FEATURE,
+    remuda_api::block::FEATURE,
     remuda_api::assignment::floating::FEATURE,
     remuda_api::assignment::floating::HOST_PORTS_FEATURE,
     remuda_api::servers::PROMOTE_FEATURE,

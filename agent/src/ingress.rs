@@ -3,6 +3,7 @@
 //! The agent connects to an abstract socket in the container's network namespace. The proxy keeps its configuration
 //! in memory, so it serves on while the agent is away.
 
+mod blocks;
 mod config;
 pub(crate) mod upgrade;
 
@@ -21,6 +22,7 @@ use remuda_routes::Touched;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use self::blocks::BlockSender;
 use self::config::Assembly;
 use crate::observed::UnitState;
 use crate::problems::Problems;
@@ -41,6 +43,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Proxy {
     client: Client,
+    blocks: BlockSender,
     /// The changes that the proxy has not acknowledged.
     pending: Touched,
     failing_since: Option<Instant>,
@@ -109,6 +112,7 @@ pub(crate) async fn run(
                 .is_some_and(|unit| matches!(unit.state, UnitState::Running { .. } | UnitState::Stopping { .. }));
             let new = || Proxy {
                 client: client(&runtimes, &container.name),
+                blocks: BlockSender::new(client(&runtimes, &container.name)),
                 pending: Touched::default(),
                 failing_since: None,
                 rejected: Vec::new(),
@@ -117,7 +121,7 @@ pub(crate) async fn run(
             let proxy = proxies.entry(container.name.clone()).or_insert_with(new);
             proxy.pending.extend(&touched);
             if is_running {
-                errors.extend(proxy.update(container, &assembly).await);
+                errors.extend(proxy.update(container, &assembly, &held.told).await);
             } else {
                 proxy.failing_since.get_or_insert_with(Instant::now);
                 proxy.is_unconfigured = !assembly.is_complete();
@@ -141,7 +145,13 @@ pub(crate) async fn run(
 
 impl Proxy {
     /// Sends what changed. Returns a problem to report.
-    async fn update(&mut self, container: &Container, assembly: &Assembly) -> Option<String> {
+    async fn update(&mut self, container: &Container, assembly: &Assembly, assignment: &Told) -> Option<String> {
+        // Blocks come first, so that a new proxy has them when it opens its ports. Routes follow even if they fail.
+        let mut blocks = Ok(());
+        if assembly.is_complete() {
+            let sent = timeout(REQUEST_TIMEOUT, self.blocks.send(assignment, &assembly.config.settings)).await;
+            blocks = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        }
         let request = async {
             // No host sends it new connections any more, so its clients can move to its successor. This comes first,
             // because a proxy of an older release may be unable to read the update.
@@ -154,7 +164,7 @@ impl Proxy {
             } else {
                 self.is_unconfigured = self.client.status().await?.listeners.is_empty();
             }
-            Ok::<(), io::Error>(())
+            blocks.map_err(|error| io::Error::other(format!("its blocks are not updated: {error}")))
         };
         let result = timeout(REQUEST_TIMEOUT, request).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let Err(error) = result else {

@@ -34,7 +34,7 @@ use crate::report::{self, FactGatherer, Seen};
 use crate::runner::{NetlinkEvents, Next, PinEvents, Runner, Schedule};
 use crate::runtime::{self, Engine};
 use crate::source::{Assignments, stored};
-use crate::upkeep::{dns, floating, heap, kernel, native, network, path_mtu, private_network};
+use crate::upkeep::{blocks, dns, floating, heap, kernel, native, network, path_mtu, private_network};
 use crate::{admin, cni, forwarders, images, ingress, peers, see, telemetry};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -93,6 +93,9 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     runner.task("connection resets").run(resets);
     runner.task("UDP flow moves").run(udp_flows);
     runner.task("DNS server").repeat(dns::Monitor(parts.names.clone()), Schedule::every(5 * SECOND));
+    // It follows the source, because the reconcile loop may be busy. The interval removes expired blocks.
+    let schedule = Schedule::every(SECOND).or_on(assignments.clone());
+    runner.task("blocks").repeat(blocks::BlockWriter::new(parts.dataplane(), assignments.clone()), schedule);
     let unconfigured = reconciler.unconfigured_proxies.clone();
     runner.task("ingress").run(ingress::run(assignments, runtimes.clone(), problems.clone(), unconfigured));
     runner.task("resource usage").run(usage);

@@ -69,6 +69,7 @@ pub(crate) fn assignment() -> Assignment {
         blobs: Vec::new(),
         copies: Vec::new(),
         volume_tasks: Vec::new(),
+        block_sets: Vec::new(),
     }
 }
 

@@ -24,6 +24,7 @@ use remuda_abi::{
     port_rules::PortRules,
     rescue::Rescue,
     route::{Node, Route, RouteKind},
+    sources::SourceKey,
     traffic::Failure,
     tunnel6::{Peer6, SEND_IPV4},
 };
@@ -64,6 +65,16 @@ pub trait Addresses<W: Width> {
     fn set_fragment(&self, key: &FragmentKey<W::Addr>, first: &Fragment) -> bool;
     /// Is this client in one of the frontend's source ranges? Where there are none of this width, nobody is.
     fn is_in_range(&self, frontend_id: u32, client_ip_be: W::Addr) -> bool;
+    /// A cheap test that is true for every blocked client, and for few others.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn may_be_blocked(&self, _client_ip_be: W::Addr) -> bool {
+        true
+    }
+    /// Whether a block covers this client. It counts the packet as a hit of that block.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn is_blocked(&self, _client_ip_be: W::Addr) -> bool {
+        false
+    }
 }
 
 /// The flows of one width that network policy has allowed.
@@ -195,6 +206,19 @@ pub trait Tables:
     }
     /// May one more flow begin? Counts it if so; `cost_ns` as in [`remuda_abi::admission`], never 0.
     fn admits(&self, budget: Budget, id: u32, cost_ns: u32) -> bool;
+    /// [`Tables::admits`] for the budget of the key's frontend, of which the heaviest clients get the least.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn admits_fairly(&self, key: SourceKey, cost_ns: u32) -> bool {
+        self.admits(Budget::Frontend, key.frontend_id, cost_ns)
+    }
+    /// Whether a client may begin one more flow at this rate per second, which is never 0. Counts it if so.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn is_within_rate(&self, _key: SourceKey, _rate: u32) -> bool {
+        true
+    }
+    /// Records a packet of a blocked client.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    fn count_blocked(&self, _key: SourceKey) {}
     /// Who stands in for a member with this address.
     fn rescue(&self, ip_be: u32) -> Option<Rescue>;
     /// Whose bare names an endpoint of this host sees; `None`: its queries are for the name server.

@@ -13,6 +13,7 @@
 //! repeats the step that was under way. Nothing of the plan is known here.
 
 mod apply;
+mod blocks;
 mod bpf;
 mod conntrack;
 mod counts;
@@ -41,6 +42,7 @@ mod repair;
 pub mod replay;
 
 mod settings;
+pub mod sources;
 mod watching;
 pub mod wireguard;
 
@@ -151,6 +153,8 @@ pub struct Kernel {
     allocated: Vec<Feature>,
     /// Opened on first use.
     policy: Option<std::sync::Arc<PolicyMaps>>,
+    /// Unknown until the first change of blocks.
+    block_usage: Option<blocks::Usage>,
 }
 
 impl Kernel {
@@ -198,6 +202,7 @@ impl Kernel {
             has_stale_rings: false,
             allocated,
             policy: None,
+            block_usage: None,
         };
         kernel.renew_filters()?;
         kernel.programs.settle(takeover)?;

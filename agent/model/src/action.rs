@@ -306,6 +306,8 @@ pub struct FrontendSettings {
     pub wakes: bool,
     /// Set while another program of the host also serves the port.
     pub port_handover: Option<PortHandover>,
+    /// New connections per second from one outside address or IPv6 /64; 0 = no limit.
+    pub client_rate: u32,
 }
 
 /// Backend ids, sorted.

@@ -8,6 +8,7 @@
 pub mod action;
 mod attached_names;
 pub mod attachment;
+pub mod blocks;
 pub mod desired;
 pub mod devices;
 pub mod exits;

@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use remuda_api::assignment::{ApplyError, Assignment, Delta, Endpoint, Ring, Service};
 
+use crate::blocks::BlockSets;
 use crate::shelf::Shelf;
 
 /// Copies cost nothing.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Told {
     pub generation: u64,
-    /// Everything but services, endpoints and rings; generation 0.
+    /// Everything but services, endpoints, rings and block sets; generation 0.
     rest: Arc<Assignment>,
     services: Shelf<u32, Service>,
     endpoints: Shelf<u32, Endpoint>,
@@ -27,6 +28,7 @@ pub struct Told {
     rings: Shelf<u32, Ring>,
     /// Frontends of published ports: the service each is of.
     frontends: Shelf<u32, u32>,
+    block_sets: BlockSets,
 }
 
 /// Who serves no more.
@@ -43,6 +45,7 @@ impl From<Assignment> for Told {
         let services: Vec<_> = std::mem::take(&mut assignment.services);
         let endpoints: Vec<_> = std::mem::take(&mut assignment.endpoints);
         let rings: Vec<_> = std::mem::take(&mut assignment.rings);
+        let block_sets = std::mem::take(&mut assignment.block_sets);
         let mut frontends: Vec<_> = services.iter().flat_map(|s| frontends(s).map(|id| (id, s.id))).collect();
         frontends.sort_unstable();
         let mut members: HashMap<u32, Vec<u32>> = HashMap::new();
@@ -54,6 +57,7 @@ impl From<Assignment> for Told {
         Told {
             generation,
             rest: Arc::new(assignment),
+            block_sets: block_sets.into_iter().map(|set| (set.id.clone(), set)).collect(),
             rings: rings.into_iter().map(|ring| (ring.frontend_id, ring)).collect(),
             frontends: frontends.into_iter().collect(),
             leads: leads.filter(|(_, targets)| !targets.is_empty()).collect(),
@@ -65,7 +69,7 @@ impl From<Assignment> for Told {
 }
 
 impl Told {
-    /// Everything but services, endpoints and rings; its generation is 0.
+    /// Everything but services, endpoints, rings and block sets; its generation is 0.
     pub fn rest(&self) -> &Arc<Assignment> {
         &self.rest
     }
@@ -77,8 +81,13 @@ impl Told {
             services: self.services.values().cloned().collect(),
             endpoints: self.endpoints.values().cloned().collect(),
             rings: self.rings.values().cloned().collect(),
+            block_sets: self.block_sets.values().cloned().collect(),
             ..Assignment::clone(&self.rest)
         }
+    }
+
+    pub fn block_sets(&self) -> &BlockSets {
+        &self.block_sets
     }
 
     pub fn services(&self) -> impl Iterator<Item = &Service> {
@@ -107,15 +116,16 @@ impl Told {
     }
 
     /// The same one delta later.
-    pub fn after(&self, delta: Delta) -> Result<Told, ApplyError> {
+    pub fn after(&self, mut delta: Delta) -> Result<Told, ApplyError> {
         if delta.from != self.generation {
             return Err(ApplyError::DoesNotChain { from: delta.from, held: self.generation });
         }
-        let to = delta.to;
+        let mut next = self.clone();
+        next.generation = delta.to;
+        delta.removed_block_sets.drain(..).for_each(|id| drop(next.block_sets.remove(&id)));
+        next.block_sets.extend(delta.block_sets.drain(..).map(|set| (set.id.clone(), set)));
         let (rest, Own { services, endpoints, rings, removed_services, removed_endpoints, removed_rings }) =
             apart(delta);
-        let mut next = self.clone();
-        next.generation = to;
         if !rest.is_empty() {
             Arc::make_mut(&mut next.rest).apply(rest)?;
         }

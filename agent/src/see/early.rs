@@ -1,9 +1,9 @@
 //! One packet through the XDP program at an uplink, which meets it before tc: explained and done as in [`super::hop`]. It
-//! drops nothing.
+//! drops only the packets of blocked clients.
 
 use std::net::IpAddr;
 
-use remuda_abi::counter::Counter;
+use remuda_abi::counter::{Counter, DropReason};
 use remuda_abi::names::program;
 use remuda_abi::next_hop::NextHop;
 use remuda_api::see::{Hop, TraceVerdict};
@@ -28,8 +28,10 @@ pub(super) fn through(scene: &Scene, bytes: &[u8], uplink: &Device) -> Result<Ho
     let done = scene.maps.try_out(name, bytes, uplink.index, &explained.notes);
     let done = done.map_err(|error| format!("run program {name}: {error}"))?;
     let destination = explained.bytes.get(14..).and_then(packet::tuple_of).map(|tuple| tuple.dst);
-    let next = destination.filter(|_| explained.fate != Fate::Pass).and_then(|ip| peer(scene, ip));
+    let is_blocked = explained.fate == Fate::Blocked;
+    let next = destination.filter(|_| explained.fate != Fate::Pass && !is_blocked).and_then(|ip| peer(scene, ip));
     let (verdict, says) = match &next {
+        None if is_blocked => (TraceVerdict::Dropped, format!("dropped: {}", DropReason::Blocked.meaning())),
         None => (TraceVerdict::Passed, format!("passed to tc: {}", why(&explained.notes))),
         Some(Peer { name, ip, .. }) => {
             (TraceVerdict::Pushed, format!("through the tunnel to {name} at {ip}, bypassing tc"))
@@ -42,7 +44,7 @@ pub(super) fn through(scene: &Scene, bytes: &[u8], uplink: &Device) -> Result<Ho
         packet: packet::describe(bytes, port, &scene.names.underlay),
         steps: words::steps(&explained.notes, scene.names, &packet::tuples_of(bytes, port)),
         verdict,
-        reason: None,
+        reason: is_blocked.then(|| DropReason::Blocked.name().to_owned()),
         rule: None,
         says,
         differs: difference(scene, (code_of(explained.fate), &explained.bytes), (done.code, &done.packet), port),
@@ -81,6 +83,7 @@ fn decide(scene: &Scene, bytes: &[u8], ifindex: u32, way: Option<NextHop>) -> Ex
 /// What a program returns: `enum xdp_action`.
 fn code_of(fate: Fate) -> i32 {
     match fate {
+        Fate::Blocked => 1,
         Fate::Pass => 2,
         Fate::Transmit => 3,
         Fate::Redirect { .. } => 4,

@@ -1,13 +1,14 @@
 //! What becomes of packets, and why: answers to [`Question`]s, from the live maps and programs of this host.
 //!
 //! Reading order: [`trace`] (one packet) with [`hop`] and [`early`] (through one program of tc and XDP, explained and done),
-//! [`words`] and [`packet`]; [`flows`], [`drops`], [`traffic`], [`asked`] (names that containers ask for);
+//! [`words`] and [`packet`]; [`flows`], [`drops`], [`traffic`], [`clients`], [`asked`] (names that containers ask for);
 //! [`names`] says whose an address is. Nothing here changes what packets meet.
 //!
 //! [`checkup`], [`reach`], [`transfer`] and [`live`] send real packets, for `remuda doctor --fleet` and `remuda trace --live`.
 
 mod asked;
 mod checkup;
+mod clients;
 mod direct;
 pub(crate) mod drops;
 mod early;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remuda_abi::event::EventKind;
+use remuda_agent_model::blocks::hits_by_set;
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::Assignment;
 use remuda_api::see::{FlowFilter, Question};
@@ -88,6 +90,20 @@ pub(crate) async fn answer(agent: &Observer, question: &str, lines: &mpsc::Sende
         Question::Traffic { stack } => {
             let traffic = look(agent, move |maps, names, _| traffic::traffic(maps, names, &stack));
             say_all(lines, traffic.await?).await
+        }
+        Question::BlockHits => {
+            let sets = agent.shown.borrow().told.as_ref().map(|told| told.block_sets().clone()).unwrap_or_default();
+            let hits = look(agent, move |maps, _, _| {
+                Ok(hits_by_set(&sets, maps.block_hits().map_err(|error| format!("read the block hits: {error}"))?))
+            });
+            say_all(lines, hits.await?).await
+        }
+        Question::Clients { limit } => {
+            let desired = agent.shown.borrow().desired.clone().ok_or("this host has no assignment yet")?;
+            let clients = look(agent, move |maps, names, assignment| {
+                clients::clients(maps, names, &desired, &assignment.block_sets, limit)
+            });
+            say_all(lines, clients.await?).await
         }
         Question::Names => say_all(lines, look(agent, |_, names, told| asked::asked(names, told)).await?).await,
         Question::Checkup(options) => {

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use remuda_abi::addr::Ip6;
+use remuda_abi::block::Block;
 use remuda_abi::endpoint::{Endpoint, Local, LocalKey};
 use remuda_abi::flow::{Conntrack, FlowKey, FlowState, KEY_ORIGINAL, Original, VipFlow};
 use remuda_abi::frontend::{
@@ -90,6 +91,7 @@ fn found(name: &str, key: &[u8], value: &[u8], names: &Names, tuples: &[Tuple]) 
         map::VIPFLOWS6 => vip_flow::<Ip6>(&read(key)?, &read(value)?, names),
         map::HOSTS6 => route(read::<LocalKey<Ip6>>(key)?.ip_be.ip(), &read(value)?, names),
         map::RANGES4 | map::RANGES6 => format!("{} is in its source ranges", client(name, key)?),
+        map::BLOCKS4 | map::BLOCKS6 => block(name, key, Some(read(value)?))?,
         map::PORT_RINGS => port_ring(read(key)?, read(value)?),
         map::PORT_RULES => port_rules(&read(value)?, tuples)?,
         map::CLIENTS | map::AFFINITY => format!("the client last used {}", last_backend(value, names)?),
@@ -135,6 +137,7 @@ fn missing(name: &str, key: &[u8], names: &Names) -> Option<String> {
         map::VIPFLOWS6 => format!("no NAT entry for {}", flow::<Ip6>(&read(key)?)),
         map::HOSTS6 => format!("{} is outside the fleet", names.address(read::<LocalKey<Ip6>>(key)?.ip_be.ip())),
         map::RANGES4 | map::RANGES6 => format!("{} is not in its source ranges", client(name, key)?),
+        map::BLOCKS4 | map::BLOCKS6 => block(name, key, None)?,
         map::OWN4 => format!("no published port is served at {} on this host", address(read(key)?)),
         map::CLIENTS | map::AFFINITY => "the client has no affinity entry".to_owned(),
         map::OUTBOUND4 => "this is not a reply to an outbound connection".to_owned(),
@@ -247,12 +250,22 @@ fn client(name: &str, key: &[u8]) -> Option<IpAddr> {
     })
 }
 
+/// The key is a prefix length and the client's address. An IPv4 address is followed by padding.
+fn block(name: &str, key: &[u8], value: Option<Block>) -> Option<String> {
+    let client =
+        if name == map::BLOCKS4 { read::<u32>(key.get(4..8)?)?.ip() } else { read::<Ip6>(key.get(4..)?)?.ip() };
+    let Some(Block { prefix_len, .. }) = value else { return Some(format!("{client} is not blocked")) };
+    let network = ipnetwork::IpNetwork::new(client, prefix_len.try_into().ok()?).ok()?.network();
+    Some(format!("{client} matches the block of {network}/{prefix_len}"))
+}
+
 /// A published port as XDP knows it.
 fn port_ring(index: u32, value: PortRing) -> String {
     let port = format!("port {}/{}", index as u16, if index >> 16 == 0 { "tcp" } else { "udp" });
+    let limit = if value.has_client_rate() { ", with a rate limit per client" } else { "" };
     match (value.is_published(), value.slots()) {
         (false, _) => format!("{port} is not published"),
-        (true, 0) => format!("{port} is published, and its rules or tc select the backend"),
+        (true, 0) => format!("{port} is published{limit}, and its rules or tc select the backend"),
         (true, slots) => format!("{port} is published, with a ring of {slots} slots"),
     }
 }

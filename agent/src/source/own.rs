@@ -16,6 +16,7 @@ pub(super) fn reduce(update: &mut UpdateKind, node_id: u32) {
                 environment: all.environment.take(),
                 checks: std::mem::take(&mut all.checks),
                 blobs: std::mem::take(&mut all.blobs),
+                block_sets: std::mem::take(&mut all.block_sets),
                 nodes,
                 containers,
                 ..Assignment::default()
@@ -33,6 +34,8 @@ pub(super) fn reduce(update: &mut UpdateKind, node_id: u32) {
                 removed_checks: std::mem::take(&mut change.removed_checks),
                 blobs: std::mem::take(&mut change.blobs),
                 removed_blobs: std::mem::take(&mut change.removed_blobs),
+                block_sets: std::mem::take(&mut change.block_sets),
+                removed_block_sets: std::mem::take(&mut change.removed_block_sets),
                 nodes,
                 containers,
                 ..Delta::default()
@@ -62,6 +65,7 @@ mod tests {
         let (first, mut second) = (two_hosts(), two_hosts());
         second.generation += 1;
         second.containers[0].command.push("--more".into());
+        second.block_sets.push(remuda_api::assignment::BlockSet::new("a", [], 0));
         let units = |held: &Held| held.desired.units.clone();
         let whole = Held::whole(second.clone(), &[], true).expect("valid");
         let node_id = first.node_id;
@@ -72,5 +76,6 @@ mod tests {
         assert_eq!((full.nodes.len(), full.services.len(), full.endpoints.len()), (1, 0, 0));
         let held = Held::whole(full, &[], true).expect("valid").after(delta, &[]).expect("it chains");
         assert_eq!(units(&held), units(&whole));
+        assert_eq!(held.told.block_sets(), whole.told.block_sets());
     }
 }

@@ -195,7 +195,7 @@ mod encryption_tests {
 
 #[cfg(test)]
 mod tests {
-    use remuda_api::assignment::{Blob, Registry};
+    use remuda_api::assignment::{Blob, BlockSet, Registry};
 
     use super::*;
     use remuda_agent_model::desired::fixtures::two_hosts;
@@ -211,6 +211,7 @@ mod tests {
         second.services[0].vip = "10.43.0.77".into();
         let mut third = Assignment { generation: 12, ..second.clone() };
         third.endpoints.pop();
+        third.block_sets.push(BlockSet::new("a", ["203.0.113.0/24".parse().expect("a network")], 9));
         [first, second, third]
     }
 

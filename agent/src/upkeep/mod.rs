@@ -1,5 +1,6 @@
 //! Steps that maintain the dataplane between rounds of the reconcile loop.
 
+pub(crate) mod blocks;
 pub mod dns;
 pub mod floating;
 pub mod heap;

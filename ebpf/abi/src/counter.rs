@@ -256,6 +256,10 @@ numbered! {
         FrontendFlooded = 100, "frontend_flooded";
         /// A new flow to a VIP or published port exceeded the container's connection rate limit on this CPU.
         EndpointFloods = 101, "endpoint_floods";
+        /// A new flow from outside exceeded the service's `client_rate`.
+        ClientRate = 102, "client_rate";
+        /// The packet is for a published port, and its source is blocked (`remuda block ls`).
+        Blocked = 103, "blocked";
 
         /// A packet from outside the fleet is addressed to the DNS server, or to an overlay address although its sender is not in `routed-clients`.
         OutsideToOverlay = 60, "outside_to_overlay";

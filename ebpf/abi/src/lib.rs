@@ -10,6 +10,7 @@
 //! - [`next_hop`]: the way to a peer, looked up beforehand
 //! - [`counter`]: what is counted, and the named reason of every drop
 //! - [`admission`]: how many new flows are let in
+//! - [`block`], [`sources`]: blocked networks; the heaviest outside clients
 //! - [`tunnel`]: wire format 1
 //! - [`tunnel6`]: peers that are reached over IPv6
 //! - [`native`]: peers that are reached without the tunnel
@@ -62,7 +63,8 @@ pub mod tunnel;
 pub mod tunnel6;
 
 pub use lb::{
-    admission, clients, frontend, handover, load, outcome, own, policy, port_ring, port_rules, rescue, traffic,
+    admission, block, clients, frontend, handover, load, outcome, own, policy, port_ring, port_rules, rescue, sources,
+    traffic,
 };
 
 /// The version of everything in this crate. Raised when a layout, a number or a meaning changes. Agents take over what
@@ -70,7 +72,7 @@ pub use lb::{
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 17;
+pub const ABI_VERSION: u32 = 18;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

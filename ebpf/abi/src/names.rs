@@ -90,6 +90,13 @@ pub mod map {
     pub const RANGES4: &str = "RANGES4";
     /// ... with IPv6 ranges.
     pub const RANGES6: &str = "RANGES6";
+    /// LPM tries: [`crate::block::BlockKey`] -> [`crate::block::Block`].
+    pub const BLOCKS4: &str = "BLOCKS4";
+    pub const BLOCKS6: &str = "BLOCKS6";
+    /// Array of [`crate::block::FILTER_WORDS`], memory-mappable: u64.
+    pub const BLOCK_FILTER: &str = "BLOCK_FILTER";
+    /// Array of [`crate::sources::SOURCE_SETS`]: [`crate::sources::SourceSet`].
+    pub const SOURCES: &str = "SOURCES";
     /// Hash: backend id (u32) -> open connections of this host's endpoints (i64).
     pub const OPEN_FLOWS: &str = "OPEN_FLOWS";
     /// Socket storage: the backend id (u32) under which the socket is counted in OPEN_FLOWS; 0 = not.
@@ -230,6 +237,10 @@ pub mod map {
         CLIENTS,
         RANGES4,
         RANGES6,
+        BLOCKS4,
+        BLOCKS6,
+        BLOCK_FILTER,
+        SOURCES,
         OPEN_FLOWS,
         COUNTED,
         ADMISSION,

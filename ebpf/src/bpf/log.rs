@@ -194,10 +194,14 @@ pub fn write_tc(c: &TcContext) -> i32 {
 /// The logging program for XDP.
 #[inline(always)]
 pub fn write_xdp(c: &XdpContext) -> u32 {
+    const XDP_DROP: u32 = 1;
     const XDP_PASS: u32 = 2;
     let Some(d) = decision() else { return XDP_PASS };
     let md: *mut xdp_md = c.ctx;
     (d.hook, d.action, d.reason) = (Hook::UplinkXdp as u32, Action::Forward as u32, 0);
+    if d.code as u32 == XDP_DROP {
+        (d.action, d.reason) = (Action::Drop as u32, DropReason::Blocked as u32);
+    }
     let len_bytes = c.data_end().wrapping_sub(c.data()) as u32;
     // SAFETY: a live context; the heads are aligned, and `after` has room for the bytes that are copied.
     unsafe {

@@ -1,6 +1,6 @@
 //! The maps, and the pipeline's questions answered from them. Layouts: crate `remuda-abi`.
 
-use crate::bpf::{clock, flow_table, load, names, open, remembered, tell};
+use crate::bpf::{blocks, clock, flow_table, load, names, open, remembered, tell};
 use aya_ebpf::{
     bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LpmTrie, LruHashMap, PerCpuArray, ProgramArray, RingBuf, SkStorage, lpm_trie::Key},
@@ -9,6 +9,7 @@ use aya_ebpf::{
 };
 use remuda_abi::{
     admission::{ADMISSION as ADMISSION_LEN, Budget, admits, cell},
+    block::leading_bit,
     clients::ClientKey,
     counter::{COUNTERS as COUNTERS_LEN, Counter, DropReason},
     dns::{NameAnswer, NameKey, Zone},
@@ -24,6 +25,7 @@ use remuda_abi::{
     rescue::{RESCUES_MAX, Rescue},
     route::{Node, Route, RouteKey},
     socket::{Dialled, Peer, RevKey, SEEN_SLOTS, Seen, SocketEndpoint},
+    sources::{SOURCE_SETS, SourceKey, SourceSet},
     traffic::{FAILURES as FAILURES_LEN, Failure, TRAFFIC_CELLS, Traffic, failure_index},
 };
 use remuda_ebpf::{tables::*, width::V4};
@@ -131,6 +133,9 @@ pub static COUNTED: SkStorage<u32> = SkStorage::new();
 /// Budget and id -> when its next new flow is due, per CPU. Written by the programs; ids share cells.
 #[btf_map]
 static ADMISSION: PerCpuArray<u64, { ADMISSION_LEN as usize }> = PerCpuArray::new();
+/// The heaviest outside clients. Written by the programs; lighter ones make room.
+#[btf_map]
+static SOURCES: Array<SourceSet, { SOURCE_SETS as usize }> = Array::new();
 /// Stage -> its program. Written by the agent before any program that needs it is attached.
 #[btf_map]
 pub static STAGES: ProgramArray<{ remuda_abi::stage::STAGES as usize }> = ProgramArray::new();
@@ -215,6 +220,14 @@ impl Addresses<V4> for Maps {
     #[inline(always)]
     fn is_in_range(&self, frontend_id: u32, client_ip_be: u32) -> bool {
         RANGES4.get(&Key::new(64, RangeKey { frontend_id, client_ip_be })).is_some()
+    }
+    #[inline(always)]
+    fn may_be_blocked(&self, client_ip_be: u32) -> bool {
+        blocks::is_set(leading_bit(client_ip_be))
+    }
+    #[inline(always)]
+    fn is_blocked(&self, client_ip_be: u32) -> bool {
+        blocks::hits4(client_ip_be)
     }
 }
 impl Tables for Maps {
@@ -366,6 +379,24 @@ impl Tables for Maps {
         unsafe { admits(&mut *due_ns, bpf_ktime_get_boot_ns(), cost_ns) }
     }
     #[inline(always)]
+    fn admits_fairly(&self, key: SourceKey, cost_ns: u32) -> bool {
+        let Some(due_ns) = ADMISSION.get_ptr_mut(cell(Budget::Frontend, key.frontend_id)) else { return true };
+        // SAFETY: as in admits().
+        source_set(key)
+            .is_none_or(|set| unsafe { set.admits_fairly(key, &mut *due_ns, bpf_ktime_get_boot_ns(), cost_ns) })
+    }
+    #[inline(always)]
+    fn is_within_rate(&self, key: SourceKey, rate: u32) -> bool {
+        // SAFETY: no arguments.
+        source_set(key).is_none_or(|set| set.is_within_rate(key, unsafe { bpf_ktime_get_boot_ns() }, rate))
+    }
+    #[inline(always)]
+    fn count_blocked(&self, key: SourceKey) {
+        if let Some(set) = source_set(key) {
+            set.count_blocked(key, self.cached_tick());
+        }
+    }
+    #[inline(always)]
     fn tick(&self) -> u32 {
         // SAFETY: no arguments.
         tick(unsafe { bpf_ktime_get_boot_ns() })
@@ -406,6 +437,12 @@ impl Tables for Maps {
     fn count_drop(&self, reason: DropReason) {
         add(reason.index());
     }
+}
+
+#[inline(always)]
+fn source_set(key: SourceKey) -> Option<&'static mut SourceSet> {
+    // SAFETY: an element of an array that outlives the program. Other CPUs write it too, and every bit pattern is valid.
+    SOURCES.get_ptr_mut(key.set_index(HOST.get(0)?.hash_seed)).map(|set| unsafe { &mut *set })
 }
 
 /// For the socket hooks, which have no packet.

@@ -1,7 +1,7 @@
 //! The IPv6 half of [`crate::bpf::maps`].
 
 use crate::bpf::{
-    flow_table,
+    blocks, flow_table,
     maps::{LAZY, Maps},
     tell,
 };
@@ -11,6 +11,7 @@ use aya_ebpf::{
 };
 use remuda_abi::{
     addr::Ip6,
+    block::{leading_bit, site_bit},
     endpoint::{Local, LocalKey},
     event::EventKind,
     flow::{Conntrack, FlowKey, Fragment, FragmentKey, Original, VipFlow},
@@ -104,6 +105,15 @@ impl Addresses<V6> for Maps {
         // SAFETY: the same two fields in the same places.
         RANGES6.get(unsafe { &*core::ptr::from_ref(client).cast::<Key<RangeKey<Ip6>>>() }).is_some()
     }
+    #[inline(always)]
+    fn may_be_blocked(&self, client_ip_be: Ip6) -> bool {
+        let [first_be, ..] = client_ip_be.words_be();
+        blocks::is_set(site_bit(client_ip_be)) || blocks::is_set(leading_bit(first_be))
+    }
+    #[inline(always)]
+    fn is_blocked(&self, client_ip_be: Ip6) -> bool {
+        blocks::hits6(client_ip_be)
+    }
 }
 
 /// RANGES6's keys, but aligned: the others are written byte by byte wherever LLVM does not see where they lie.
@@ -123,7 +133,7 @@ static KEY6: PerCpuArray<FlowKey<Ip6>, 1> = PerCpuArray::new();
 static ENTRY6: PerCpuArray<Conntrack<Ip6>, 1> = PerCpuArray::new();
 
 #[inline(always)]
-fn passing<K: Copy + 'static>(key: &K) -> Option<&'static K> {
+pub fn passing<K: Copy + 'static>(key: &K) -> Option<&'static K> {
     const { assert!(size_of::<K>() <= size_of::<FlowKey<Ip6>>() && align_of::<K>() <= 4) };
     // SAFETY: this CPU's cell, and there is room for it.
     unsafe { put(KEY6.get_ptr_mut(0)?.cast(), key) }

@@ -1,5 +1,6 @@
 //! The kernel side: maps, and the contexts of the tc, XDP and socket hooks. It is part of the binary, not the library.
 
+pub mod blocks;
 pub mod clock;
 pub mod connections;
 pub mod failed;

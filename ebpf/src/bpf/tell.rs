@@ -41,6 +41,12 @@ pub fn drop(reason: DropReason, rule_id: u32, ifindex: u32, len_bytes: u32, load
     room.submit(0);
 }
 
+/// Whether [`drop`] would take no sample of this reason. It is cheaper, because it needs no exact time.
+#[inline(always)]
+pub fn has_enough(reason: DropReason, now_tick: u32) -> bool {
+    SHARES.get(reason as u32).is_some_and(|share| share.tick == now_tick && share.count >= DROPS_PER_SECOND)
+}
+
 /// What became of a flow: its key as it lies in the map of its width.
 #[inline(always)]
 pub fn flow<K: Plain>(kind: EventKind, key: &K) {

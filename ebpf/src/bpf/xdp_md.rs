@@ -1,16 +1,17 @@
 //! [`Express`] for XDP: the driver's frame.
 
-use crate::bpf::{log, maps::Maps};
+use crate::bpf::{log, maps::Maps, tell};
 use aya_ebpf::{
     EbpfContext as _,
     bindings::{bpf_fib_lookup as FibParams, xdp_action, xdp_md},
-    helpers::generated::{bpf_fib_lookup, bpf_redirect, bpf_xdp_adjust_head},
+    helpers::generated::{bpf_fib_lookup, bpf_redirect, bpf_xdp_adjust_head, bpf_xdp_load_bytes},
     programs::XdpContext,
 };
-use remuda_abi::{addr::Mac, next_hop::NextHop, tunnel::TUNNEL_BYTES};
+use remuda_abi::{addr::Mac, counter::DropReason, next_hop::NextHop, tunnel::TUNNEL_BYTES};
 use remuda_ebpf::{
     hook::Bytes,
     pipeline,
+    tables::Tables,
     xdp::{Express, Fate},
 };
 
@@ -23,6 +24,19 @@ pub fn uplink(c: &XdpContext) -> u32 {
         Fate::Transmit => log::end_xdp(c, xdp_action::XDP_TX),
         // SAFETY: a helper without pointers.
         Fate::Redirect { ifindex } => log::end_xdp(c, unsafe { bpf_redirect(ifindex, 0) as u32 }),
+        Fate::Blocked => {
+            sample(&Md(c.as_ptr().cast()), DropReason::Blocked);
+            log::end_xdp(c, xdp_action::XDP_DROP)
+        }
+    }
+}
+
+#[inline(always)]
+fn sample(p: &Md, reason: DropReason) {
+    if !tell::has_enough(reason, Maps.cached_tick()) {
+        // SAFETY: a live context, and room for so many bytes.
+        let load = |to: *mut u8, bytes| unsafe { bpf_xdp_load_bytes(p.0, 0, to.cast(), bytes) == 0 };
+        tell::drop(reason, 0, p.ifindex(), p.len(), load);
     }
 }
 

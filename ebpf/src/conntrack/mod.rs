@@ -55,11 +55,13 @@ pub struct Served<W: Width> {
     pub is_flood: bool,
     /// A new connection for whose client port there is no place ([`crate::conntrack::place`]): likewise.
     pub is_placeless: bool,
+    /// A new UDP flow beyond the frontend's `client_rate`: likewise.
+    pub is_over_rate: bool,
 }
 impl<W: Width> Served<W> {
     #[cfg_attr(target_arch = "bpf", inline(always))]
     fn by(to: To<W>) -> Self {
-        Served { to, is_open_question: false, is_flood: false, is_placeless: false }
+        Served { to, is_open_question: false, is_flood: false, is_placeless: false, is_over_rate: false }
     }
     /// Errors if the packet ends here.
     #[cfg_attr(target_arch = "bpf", inline(always))]
@@ -69,6 +71,9 @@ impl<W: Width> Served<W> {
         }
         if self.is_placeless {
             return Err(DropReason::PortsTaken);
+        }
+        if self.is_over_rate {
+            return Err(DropReason::ClientRate);
         }
         Ok(())
     }
@@ -110,6 +115,7 @@ pub(crate) struct Lookup<W: Width> {
     pub flow: Flow<W>,
     pub client: Client,
     frontend_id: u32,
+    client_rate: u32,
     owner: To<W>,
     /// A backend's socket has this flow.
     is_confirmed: bool,
@@ -120,13 +126,20 @@ impl<W: Width> Lookup<W> {
     pub(crate) fn new<H: Hook>(p: &H, flow: &Flow<W>, frontend: &Frontend, owner: To<W>, client: Client) -> Self {
         let is_confirmed = client.sockets == Sockets::Asked && p.note() == CONFIRMED;
         let client = Client { has_others: client.has_others && !client.opens(flow), ..client };
-        Lookup { flow: Flow { ..*flow }, client, frontend_id: frontend.id, owner, is_confirmed }
+        Lookup {
+            flow: Flow { ..*flow },
+            client,
+            frontend_id: frontend.id,
+            client_rate: frontend.client_rate,
+            owner,
+            is_confirmed,
+        }
     }
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Lookup<W>) -> Served<W> {
-    let Lookup { flow, client, frontend_id, owner, is_confirmed } = lookup;
+    let Lookup { flow, client, frontend_id, client_rate, owner, is_confirmed } = lookup;
     let now = t.cached_tick();
     let opens = client.opens(flow);
     if *is_confirmed {
@@ -159,7 +172,11 @@ pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Loo
     if client.has_others || owner.ip_be == W::NONE {
         return Served::by(To::NOBODY);
     }
-    if admission::from_outside(t, host, *frontend_id).is_err() {
+    // The ingress host limits TCP, but cannot tell which datagram begins a flow.
+    if flow.ip.proto != PROTO_TCP && admission::exceeds_rate::<W, T>(t, flow.ip.src_be, *frontend_id, *client_rate) {
+        return Served { is_over_rate: true, ..Served::by(To::NOBODY) };
+    }
+    if admission::exceeds_budget::<W, T>(t, host, flow.ip.src_be, *frontend_id) {
         return Served { is_flood: true, ..Served::by(To::NOBODY) };
     }
     if !place.is_free {

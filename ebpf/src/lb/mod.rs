@@ -1,5 +1,6 @@
 //! Which frontend a packet dials, and which backend serves it.
 
+pub(crate) mod block;
 mod eject;
 pub(crate) mod guard;
 pub(crate) mod handover;

@@ -7,11 +7,12 @@
 
 use crate::{
     conntrack::{
-        self, Lookup, NO_ENDPOINT, Served, To,
+        self, Lookup, NO_ENDPOINT, Served, To, admission,
         client::{Client, Ingress, Sockets, flags_of},
+        outbound,
     },
     icmp,
-    lb::{self, outside, source},
+    lb::{self, block, outside, source},
     netpolicy::handoff,
     overlay::{
         delivery::to_endpoint,
@@ -57,11 +58,21 @@ pub(crate) fn from_client<W: Width, H: Hook, T: TablesOf<W>>(
     if route::is_no_client::<W>(t, host.vni, flow.ip.src_be) {
         return Err(DropReason::OutsideForgedSource.into());
     }
+    if block::drops::<W, T>(t, host, flow.ip.src_be) {
+        return Err(DropReason::Blocked.into());
+    }
     if !flow.is_translatable() {
         return Err(DropReason::NoPorts.into());
     }
     if frontend.flags & FRONTEND_RANGES != 0 && !Addresses::<W>::is_in_range(t, frontend.id, flow.ip.src_be) {
         return Err(DropReason::SourceNotAllowed.into());
+    }
+    if frontend.client_rate != 0
+        && flow.ip.proto == PROTO_TCP
+        && outbound::opens(parse::segment(p, flow)?)
+        && admission::exceeds_rate::<W, T>(t, flow.ip.src_be, frontend.id, frontend.client_rate)
+    {
+        return Err(DropReason::ClientRate.into());
     }
     let hash = flow.hash(host.hash_seed);
     let (slot, backend) = match by_source {

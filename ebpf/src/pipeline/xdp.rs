@@ -3,15 +3,15 @@
 //! It serves what needs no memory of flows and no second thought: an outside client's plain TCP or UDP packet whose slot is
 //! owned on another host, to which the way is known. Everything else goes on to tc, which knows all of it: backends of
 //! this host, fragments, IP options, extension headers, ICMP, expired TTLs, packets too big for the tunnel, sources and destinations to
-//! be refused, tunnel packets. XDP itself drops nothing, so the two
-//! cannot disagree; what it pushes is what tc would have pushed, byte for byte.
+//! be refused, tunnel packets. XDP itself drops only the packets of
+//! blocked clients; what it pushes is what tc would have pushed, byte for byte.
 //!
 //! A call costs a fifth of a packet where returns are guarded against speculation, and a hash map's look-up is three. So all that
 //! is asked here stands in arrays, whose look-ups the verifier puts in line.
 
 use crate::{
     lb::{
-        self,
+        self, block,
         source::{self, Caller},
     },
     overlay::{
@@ -28,8 +28,9 @@ use crate::{
 };
 use remuda_abi::{
     addr::{Ip6, PROTO_TCP, PROTO_UDP},
+    block::HOST_BLOCKS,
     clients::ClientKey,
-    counter::Counter,
+    counter::{Counter, DropReason},
     frontend::{BACKEND_LOCAL, Backend, RingSlot, ring_slot},
     hash::flow_hash,
     host::{HOST_ENCRYPTS, HOST_MORE_POOLS, HOST_XDP_REDIRECTS, Host},
@@ -58,6 +59,8 @@ pub enum Fate {
     Transmit,
     /// Out of this one, or of another.
     Redirect { ifindex: u32 },
+    /// Its client is blocked.
+    Blocked,
 }
 
 /// Of a packet all that is asked.
@@ -103,6 +106,16 @@ fn serve<W: Width, H: Express, T: TablesOf<W> + Ways>(
     o: &Opening<W>,
     ring: PortRing,
 ) -> Fate {
+    // One test for all three, so that a host without blocks pays nothing for them.
+    if host.flags & (HOST_BLOCKS | HOST_MORE_POOLS | HOST_ENCRYPTS) != 0 {
+        if ring.is_exclusive() && block::drops::<W, T>(t, host, o.src_be) {
+            t.count_drop(DropReason::Blocked);
+            return Fate::Blocked;
+        }
+        if host.flags & (HOST_MORE_POOLS | HOST_ENCRYPTS) != 0 {
+            return Fate::Pass;
+        }
+    }
     let fate = match ring.slots() {
         0 => by_rules(p, t, host, o, ring),
         _ => by_flow(p, t, host, o, ring),
@@ -193,7 +206,7 @@ fn dialled6<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V6>) -> Option<Por
     let is_own = (o.dst_be == host.node_ip6_be && o.dst_be != Ip6::NONE)
         || lb::is_own_address(host, Addresses::<V6>::route(t, host.vni, o.dst_be));
     let is_client = !V6::is_martian(o.src_be) && V6::inside(host, o.src_be).is_none();
-    (is_own && is_client && host.flags & (HOST_MORE_POOLS | HOST_ENCRYPTS) == 0).then_some(ring)
+    (is_own && is_client).then_some(ring)
 }
 
 /// The ring of the published port an outside client dials here.
@@ -207,7 +220,7 @@ fn dialled<T: Tables + Ways>(t: &T, host: &Host, o: &Opening<V4>) -> Option<Port
     if o.proto == PROTO_UDP && port_be == host.tunnel_port_be {
         return None;
     }
-    if host.flags & (HOST_MORE_POOLS | HOST_ENCRYPTS) != 0 || V4::is_martian(o.src_be) || host.is_in_pools(o.src_be) {
+    if V4::is_martian(o.src_be) || host.is_in_pools(o.src_be) {
         return None;
     }
     Some(ring)
@@ -246,11 +259,14 @@ fn by_rules<W: Width, H: Express, T: TablesOf<W> + Ways>(
         let is_served = rules.port == o.dst_port && (!asks.has_ranges() || is_in_range());
         is_served.then_some((rules.ring, rules.frontend_id, rules.affinity_s))
     })?;
+    // tc applies the rate limit.
+    if asks.has_client_rate() && o.proto == PROTO_TCP && is_syn::<W, H>(p)? {
+        return None;
+    }
     if !asks.is_by_source() {
         return by_flow(p, t, host, o, ring);
     }
-    // tc drops what is too short to have flags.
-    let begins = o.proto != PROTO_TCP || p.at::<Tcp>(ETH_BYTES + W::HEADER_BYTES).ok()?.flags & TCP_SYN != 0;
+    let begins = o.proto != PROTO_TCP || is_syn::<W, H>(p)?;
     let client = W::fold(o.src_be);
     let owned = owner(t, ring, source::hash(host, client))?;
     if affinity_s == 0 {
@@ -262,6 +278,12 @@ fn by_rules<W: Width, H: Express, T: TablesOf<W> + Ways>(
     let fate = push(p, t, host, o, (choice.slot, choice.backend), ring.traffic(), o.hash(host))?;
     caller.note(t, &choice);
     Some(fate)
+}
+
+/// `None` for a segment that is too short to have flags, which tc drops.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn is_syn<W: Width, H: Bytes>(p: &H) -> Option<bool> {
+    Some(p.at::<Tcp>(ETH_BYTES + W::HEADER_BYTES).ok()?.flags & TCP_SYN != 0)
 }
 
 /// A slot that nobody owns is tc's.

@@ -12,6 +12,7 @@ use crate::{
 use remuda_abi::{
     addr::Ip6,
     admission::Budget,
+    block::{self, Block, Padded},
     clients::{ClientKey, ClientSet},
     counter::{Counter, DropReason},
     dns::{NameAnswer, NameKey, Zone},
@@ -96,6 +97,11 @@ impl<S: Source> Live<S> {
         read
     }
 
+    fn has_block<A: Plain>(&self, map: &'static str, address_bits: u32, ip_be: A) -> bool {
+        let longest = |len: u32| self.get_bytes::<Block>(map, &[bytes_of(&len), bytes_of(&ip_be)].concat());
+        block::find(address_bits, self.source.tick(), longest).is_some()
+    }
+
     /// By this very packet, a moment ago.
     fn written(&self, name: &str, wanted: &[u8]) -> Option<Vec<u8>> {
         self.notes.borrow().iter().rev().find_map(|note| match note {
@@ -150,6 +156,9 @@ impl<S: Source> Addresses<V4> for Live<S> {
         let bytes = [bytes_of(&range_prefix_len(32)), bytes_of(&key)].concat();
         self.get_bytes::<u32>(map::RANGES4, &bytes).is_some()
     }
+    fn is_blocked(&self, client_ip_be: u32) -> bool {
+        self.has_block(map::BLOCKS4, 32, Padded::new(client_ip_be))
+    }
 }
 
 impl<S: Source> Addresses<V6> for Live<S> {
@@ -191,6 +200,9 @@ impl<S: Source> Addresses<V6> for Live<S> {
         let key = RangeKey { frontend_id, client_ip_be };
         let bytes = [bytes_of(&range_prefix_len(128)), bytes_of(&key)].concat();
         self.get_bytes::<u32>(map::RANGES6, &bytes).is_some()
+    }
+    fn is_blocked(&self, client_ip_be: Ip6) -> bool {
+        self.has_block(map::BLOCKS6, 128, client_ip_be)
     }
 }
 

@@ -4,6 +4,7 @@ use crate::{packet::width::V4, tables::*, userspace::host::Socket};
 use remuda_abi::{
     addr::Ip6,
     admission::{Budget, admits, cell},
+    block::{self, Block},
     clients::{ClientKey, ClientSet},
     connection::ConnectionKey,
     counter::{Counter, DropReason},
@@ -20,6 +21,7 @@ use remuda_abi::{
     port_rules::{PortRules, Span},
     rescue::Rescue,
     route::*,
+    sources::{SourceKey, SourceSet},
     traffic::{Failure, Traffic},
 };
 use std::{
@@ -106,6 +108,11 @@ pub struct Model {
     /// (IP prefix length, key).
     pub ranges: Vec<(u32, RangeKey)>,
     pub ranges6: Vec<(u32, RangeKey<Ip6>)>,
+    /// By the network's address.
+    pub blocks: Vec<(u32, Block)>,
+    pub blocks6: Vec<(Ip6, Block)>,
+    /// By set index.
+    pub sources: RefCell<HashMap<u32, SourceSet>>,
     pub open_flows: HashMap<u32, i64>,
     pub policy: PolicyMaps,
     pub tick: u32,
@@ -124,6 +131,14 @@ impl Model {
             let ranges = ranges.map(|(len, range)| Span::of(range.client_ip_be, *len));
             (f.traffic, PortRules::of(f, u16::from_be(key.port_be), ranges))
         })
+    }
+    pub(super) fn has_block<'a>(&self, address_bits: u32, covering: impl Iterator<Item = &'a Block> + Clone) -> bool {
+        let longest = |len| covering.clone().filter(|b| b.prefix_len <= len).max_by_key(|b| b.prefix_len);
+        block::find(address_bits, self.tick, longest).is_some()
+    }
+    fn with_source<R>(&self, key: SourceKey, work: impl FnOnce(&mut SourceSet, u64) -> R) -> R {
+        let mut sets = self.sources.borrow_mut();
+        work(sets.entry(key.set_index(self.host.hash_seed)).or_default(), u64::from(self.tick) << 30)
     }
     /// What was counted since the last call, by name.
     pub fn take_counters(&self) -> BTreeMap<&'static str, u64> {
@@ -173,6 +188,10 @@ impl Addresses<V4> for Model {
     }
     fn is_in_range(&self, frontend_id: u32, client_ip_be: u32) -> bool {
         self.ranges.iter().any(|(len, r)| r.frontend_id == frontend_id && covers(*len, r.client_ip_be, client_ip_be))
+    }
+    fn is_blocked(&self, client_ip_be: u32) -> bool {
+        let covering = self.blocks.iter().filter(|(net_be, b)| covers(b.prefix_len, *net_be, client_ip_be));
+        self.has_block(32, covering.map(|(_, block)| block))
     }
 }
 fn covers(len: u32, net_be: u32, ip_be: u32) -> bool {
@@ -295,6 +314,14 @@ impl Tables for Model {
         let mut cells = self.admission.borrow_mut();
         let due_ns = cells.entry(cell(budget, id)).or_default();
         admits(due_ns, u64::from(self.tick) << 30, cost_ns)
+    }
+    fn admits_fairly(&self, key: SourceKey, cost_ns: u32) -> bool {
+        let mut cells = self.admission.borrow_mut();
+        let due_ns = cells.entry(cell(Budget::Frontend, key.frontend_id)).or_default();
+        self.with_source(key, |set, now_ns| set.admits_fairly(key, due_ns, now_ns, cost_ns))
+    }
+    fn is_within_rate(&self, key: SourceKey, rate: u32) -> bool {
+        self.with_source(key, |set, now_ns| set.is_within_rate(key, now_ns, rate))
     }
     fn tick(&self) -> u32 {
         self.tick

@@ -59,6 +59,10 @@ impl Addresses<V6> for Model {
         let mut ranges = self.ranges6.iter().filter(|(_, range)| range.frontend_id == frontend_id);
         ranges.any(|(len, range)| covers(*len, range.client_ip_be, client_ip_be))
     }
+    fn is_blocked(&self, client_ip_be: Ip6) -> bool {
+        let covering = self.blocks6.iter().filter(|(net_be, b)| covers(b.prefix_len, *net_be, client_ip_be));
+        self.has_block(128, covering.map(|(_, block)| block))
+    }
 }
 fn covers(len: u32, net_be: Ip6, ip_be: Ip6) -> bool {
     let bits = |ip: Ip6| u128::from_be_bytes(ip.octets());

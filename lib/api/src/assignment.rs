@@ -9,6 +9,7 @@
 //! not start where we are.
 
 mod blob;
+mod block_set;
 pub mod buckets;
 mod check;
 mod cluster_names;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::image::Registry;
 pub use blob::{Blob, File};
+pub use block_set::BlockSet;
 pub use check::Check;
 pub use cluster_names::{ClusterNames, NameTarget, NamedEndpoint, NamedPort, address_label};
 pub use container::Container;
@@ -89,6 +91,10 @@ pub struct Assignment {
     #[prost(message, repeated, tag = "45")]
     #[serde(skip)]
     pub volume_tasks: Vec<VolumeTask>,
+    /// The external clients that may not reach the environment's published ports.
+    #[prost(message, repeated, tag = "190")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub block_sets: Vec<BlockSet>,
 }
 
 /// The same on every host of the fleet.

@@ -193,6 +193,10 @@ kinds! {
         AddressAdded = "address-added";
         /// An external address was removed.
         AddressRemoved = "address-removed";
+        /// A block list was created, or its networks changed. Single blocks appear only in the audit log.
+        BlockListChanged = "block-list-changed";
+        /// A block list was removed.
+        BlockListRemoved = "block-list-removed";
         /// The ingress was enabled or disabled, or its settings changed.
         IngressChanged = "ingress-changed";
         /// An ingress certificate was uploaded, or was issued or renewed by ACME.

@@ -15,6 +15,7 @@ pub mod apply;
 pub mod assignment;
 pub mod authority;
 pub mod blob;
+pub mod block;
 pub mod catalog;
 pub mod commit;
 mod container_state;

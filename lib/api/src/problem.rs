@@ -29,6 +29,8 @@ kinds! {
         HostDead = "host-dead";
         /// Warning: an agent reports an error, or containers fail on its host that run well on others.
         HostError = "host-error";
+        /// Warning: blocks or a `client_rate` exist, and a host's agent is too old to enforce them.
+        BlocksNotEnforced = "blocks-not-enforced";
         /// Warning: a disk is low on space or inodes.
         DiskLow = "disk-low";
         /// Critical: a disk is full.

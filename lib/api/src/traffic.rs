@@ -45,6 +45,9 @@ pub struct TrafficSpec {
     /// implies `balance: adaptive`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefer: Option<String>,
+    /// The most new connections per second from one external address or IPv6 /64 to each published port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_rate: Option<u32>,
 }
 
 /// The algorithm that selects a container for a new connection.
@@ -109,3 +112,5 @@ pub const AFFINITY_DEFAULT_S: u32 = 10_800;
 pub const AFFINITY_MAX_S: u32 = 64_800;
 /// A bound on what one service makes every host hold.
 pub const SOURCE_RANGES_MAX: usize = 256;
+/// The highest [`TrafficSpec::client_rate`], in connections per second.
+pub const CLIENT_RATE_MAX: u32 = 1_000_000;

@@ -5,7 +5,7 @@
 use remuda_api::dns::{AddressOrder, TTL_MAX_S};
 use remuda_api::health::limits::DRAIN_MAX_MS;
 use remuda_api::spec::{REPLICAS_MAX, ServiceSpec, WEIGHT_MAX};
-use remuda_api::traffic::Balance;
+use remuda_api::traffic::{Balance, CLIENT_RATE_MAX};
 use serde_json::{Value, json};
 
 use crate::container::engine::text::{joined, read_word};
@@ -141,6 +141,7 @@ rows! { |entry, context, report|
         "prefer": traffic.prefer = traffic::read_prefer(entry, report);
         "dsr": traffic.dsr = entry.boolean(report);
         "source_ranges": traffic.source_ranges = traffic::read_ranges(entry, report);
+        "client_rate": traffic.client_rate = entry.bounded("connections per second", 1..=CLIENT_RATE_MAX, report);
         "host_firewall": traffic.host_firewall = entry.boolean(report).unwrap_or(false);
         "link_local": traffic.link_local = entry.boolean(report).unwrap_or(false);
         "eject": traffic.eject = entry.boolean(report).unwrap_or(false);

@@ -76,10 +76,11 @@ impl Caller {
         if permission == Permission::Admin {
             return self.require_admin(what);
         }
-        if let Some(role) = permission.role().filter(|role| *role > self.grant.role) {
+        if let Some(role) = permission.role().filter(|_| !permission.is_open_to(self.grant.role)) {
             let own = self.grant.role;
+            let other = if role == Role::Blocker { " or `member`" } else { "" };
             let note = if own == Role::Member && !self.host_access { " and no host access" } else { "" };
-            return Err(Denied(format!("{what} requires role `{role}`, but {self} has role `{own}`{note}")));
+            return Err(Denied(format!("{what} requires role `{role}`{other}, but {self} has role `{own}`{note}")));
         }
         if permission > Permission::Deploy {
             self.require_unlimited(what)?;

@@ -113,7 +113,7 @@ pub fn require_lifetime(caller: &Caller, what: &str, expires_ms: Option<u64>) ->
     }
 }
 
-fn check(state: &State, KeyCreate { name, stacks, ttl_s, .. }: &KeyCreate) -> Result<(), KeyError> {
+fn check(state: &State, KeyCreate { name, role, stacks, ttl_s, .. }: &KeyCreate) -> Result<(), KeyError> {
     names::check_label(name).map_err(|why| invalid("name", why.to_string()))?;
     if all(state).any(|(_, key)| key.name == *name) {
         let why = format!("key `{name}` already exists: choose another name, or revoke it with `remuda key rm {name}`");
@@ -121,6 +121,9 @@ fn check(state: &State, KeyCreate { name, stacks, ttl_s, .. }: &KeyCreate) -> Re
     }
     if all(state).count() >= KEYS_MAX {
         return Err(invalid("name", format!("the limit of {KEYS_MAX} keys is reached: revoke one first")));
+    }
+    if *role == Some(Role::Blocker) && !stacks.is_empty() {
+        return Err(invalid("stacks", "cannot be used with role `blocker`: a block applies to all stacks".into()));
     }
     if stacks.len() > STACKS_MAX {
         return Err(invalid("stacks", format!("a key can be limited to at most {STACKS_MAX} stacks")));

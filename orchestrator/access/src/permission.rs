@@ -19,6 +19,10 @@ pub enum Permission {
     Own,
     /// Operations on the server as a whole.
     Admin,
+    /// Listing blocks.
+    ReadBlocks,
+    /// Changing blocks: for members and owners, and for keys with the role `blocker`.
+    Block,
 }
 
 impl Permission {
@@ -26,10 +30,19 @@ impl Permission {
     pub fn role(self) -> Option<Role> {
         match self {
             Permission::Public | Permission::Identity => None,
+            Permission::ReadBlocks | Permission::Block => Some(Role::Blocker),
             Permission::Read => Some(Role::ReadOnly),
             Permission::Deploy => Some(Role::Restricted),
             Permission::Manage | Permission::HostAccess => Some(Role::Member),
             Permission::Own | Permission::Admin => Some(Role::Owner),
+        }
+    }
+
+    /// Whether a caller with this role can have it.
+    pub fn is_open_to(self, role: Role) -> bool {
+        match self {
+            Permission::Block => role.includes(Role::Blocker),
+            _ => self.role().is_none_or(|lowest| role >= lowest),
         }
     }
 
@@ -49,6 +62,8 @@ impl Permission {
             Permission::HostAccess => "member with host access",
             Permission::Own => "owner",
             Permission::Admin => "administrator",
+            Permission::ReadBlocks => "read-only or blocker",
+            Permission::Block => "member or blocker",
         }
     }
 }

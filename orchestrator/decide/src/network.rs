@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub mod alloc;
 pub mod balancer;
+pub mod blocks;
 pub(crate) mod cni;
 pub mod floating;
 pub(crate) mod heir;

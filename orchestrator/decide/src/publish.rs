@@ -2,6 +2,7 @@
 //! the orchestrator's link send.
 
 mod affected;
+mod blocks;
 mod container;
 mod digests;
 mod encoded;
@@ -65,6 +66,7 @@ pub fn assignment(state: &State, shared: &Shared, node_id: u32) -> Assignment {
             .collect(),
         copies: Vec::new(),
         volume_tasks: Vec::new(),
+        block_sets: blocks::all(state),
         containers,
         checks: shared.checks.of_host(node_id),
         rings: shared.rings.clone(),
@@ -184,6 +186,7 @@ pub(crate) fn service(state: &State, service: &state::Service) -> Service {
         affinity_s: service.spec.traffic.affinity_s(),
         dsr: service.spec.traffic.dsr.unwrap_or(state.fleet.settings.dsr),
         source_ranges: service.spec.traffic.source_ranges.clone(),
+        client_rate: service.spec.traffic.client_rate.unwrap_or(0),
         leaving: service.removing,
         host_firewall: service.spec.traffic.host_firewall,
         port_handover: crate::traffic::port_handover::of_ports(service).map_or("", |step| step.name()).into(),

@@ -73,6 +73,9 @@ fn targets(state: &State, service: &Service, rule: &ProxyRule, entry: &mut Entry
     if traffic.host_firewall {
         return Err("`host_firewall` does not apply to ports that the ingress serves".into());
     }
+    if traffic.client_rate.is_some() {
+        return Err("`client_rate` does not apply to ports that the ingress serves".into());
+    }
     if !traffic.source_ranges.is_empty() {
         let ranges: Vec<_> = traffic.source_ranges.iter().map(|text| entry::range(text)).collect::<Result<_, _>>()?;
         if protocol(rule.protocol).is_stream() {

@@ -50,6 +50,9 @@ pub fn set(
     role: Role,
     now_ms: u64,
 ) -> Result<access::Member, Error> {
+    if role == Role::Blocker {
+        return Err(Error::invalid("role `blocker` is only for API keys: use `member`".to_owned()));
+    }
     let id = Member::id(kind, &name);
     let created_ms = state.access.members.get(&id).map(|member| member.created_ms);
     if created_ms.is_none() && state.access.members.len() >= MEMBERS_MAX {

@@ -9,6 +9,7 @@
 
 mod access;
 mod admin;
+mod blocks;
 mod data;
 mod docker;
 mod fallback;

@@ -3,7 +3,7 @@
 //! Keys that are limited to stacks can use a route with [`Scope::Open`]. Its handler must therefore filter or check what
 //! belongs to a stack.
 
-use remuda_access::Permission::{Admin, Deploy, HostAccess, Identity, Manage, Own, Public, Read};
+use remuda_access::Permission::{Admin, Block, Deploy, HostAccess, Identity, Manage, Own, Public, Read, ReadBlocks};
 
 use super::access::{audit, hooks, quotas};
 use super::admin::{
@@ -15,7 +15,7 @@ use super::inspect::{doctor, events, exec, forward, logs, see};
 use super::request::guard::Scope;
 use super::route::{Route, any, delete, get, patch, post, put};
 use super::workloads::{catalog, containers, placement, rebalance, rollout, services, stacks};
-use super::{docker, ingress, login, openapi};
+use super::{blocks, docker, ingress, login, openapi};
 
 pub(super) fn all() -> impl Iterator<Item = Route> {
     let groups = [
@@ -232,6 +232,11 @@ fn infrastructure() -> Vec<Route> {
         get("/v1/addresses", "address.list", Read, addresses::list),
         post("/v1/addresses", "address.add", Manage, addresses::add),
         delete("/v1/addresses/{address}", "address.remove", Manage, addresses::remove),
+        get("/v1/blocks", "block.list", ReadBlocks, blocks::list),
+        post("/v1/blocks", "block.add", Block, blocks::add),
+        delete("/v1/blocks", "block.remove", Block, blocks::remove),
+        put("/v1/block-lists/{name}", "block.import", Block, blocks::replace_list),
+        delete("/v1/block-lists/{name}", "block.remove-list", Block, blocks::remove_list),
     ]
 }
 
@@ -252,6 +257,7 @@ fn observation() -> Vec<Route> {
         get("/v1/flows", "traffic.read", Read, see::flows),
         get("/v1/drops", "traffic.read", Read, see::drops),
         get("/v1/traffic", "traffic.read", Read, see::traffic).scope(Scope::StackInQuery),
+        get("/v1/clients", "traffic.read", Read, blocks::clients),
         get("/v1/backends", "traffic.read", Read, super::inspect::backends::list).scope(Scope::StackInQuery),
         get("/v1/map", "traffic.read", Read, super::inspect::stats::service_map),
         get("/v1/stats", "stats.read", Read, super::inspect::stats::show).scope(Scope::Open),

@@ -7,6 +7,7 @@ mod access;
 mod answered;
 mod backups;
 mod blob;
+mod block;
 mod catalog;
 mod census;
 mod container;
@@ -49,6 +50,7 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use remuda_api::assignment::BlockSet;
 use remuda_api::event::EventKind;
 use remuda_api::moment::rfc3339;
 use remuda_api::resource::{Event, HostState};
@@ -60,6 +62,7 @@ pub use access::{Access, ApiKey, Author, Creator, ENVIRONMENT_QUOTA, Grant, Hook
 pub use answered::Answered;
 pub use backups::{FailedRestore, Generation, PassedDrill, SnapshotRecord, TargetChecks, Verification};
 pub use blob::{Blob, checks as blob_checks};
+pub use block::{Block, BlockList};
 pub use catalog::{CatalogOrigin, CatalogSource};
 pub use census::{Census, Tally};
 pub use container::{Container, Decided, OpenTrial, Revived, Stage, Vacancy, Verdict};
@@ -127,6 +130,12 @@ tables! {
         pub volume_snapshots: Map<String, Arc<SnapshotRecord>>,
         /// Networks that belong to no stack, by name.
         pub networks: Map<String, Arc<Network>>,
+        /// Single blocks, by their network in CIDR notation.
+        pub blocks: Map<String, Arc<Block>>,
+        /// By name.
+        pub block_lists: Map<String, Arc<BlockList>>,
+        /// The networks of the block lists, by [`BlockSet::id`].
+        pub block_list_parts: Map<String, Arc<BlockSet>>,
         /// Secrets and configs, by id ([`Blob::id`]).
         pub blobs: Map<String, Arc<Blob>>,
         /// By key ([`Container::name`]). Use [`State::container_named`] for a name that a user gave.

@@ -1,6 +1,7 @@
 //! The one list of problems, from which the status, the listings, the metrics and the notifications are made.
 
 mod addresses;
+mod blocks;
 mod data;
 pub mod disks;
 mod findings;
@@ -109,6 +110,7 @@ pub fn assess(state: &State, scope: &Scope, observations: &Observations, now_ms:
     }
     if let Scope::Environment(facts) = scope {
         servers::check(state, &facts.servers, &mut findings);
+        blocks::check(state, &mut findings);
         hosts::check(state, &all_hosts, status.hosts, now_ms, &mut findings);
         disks::check(state, &facts.servers, &observations.inspections, now_ms, &mut findings);
         hosts::check_tunnels(state, &all_hosts, &mut findings);

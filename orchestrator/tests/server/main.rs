@@ -2,6 +2,7 @@
 
 mod access_control;
 mod api;
+mod blocks;
 mod catalog_tests;
 mod common;
 mod compat;

@@ -41,6 +41,7 @@ pub const NEXT: i32 = -1;
 pub const DROPPED: i32 = 2;
 pub const REDIRECTED: i32 = 7;
 /// ... and the one for XDP.
+pub const XDP_DROPPED: i32 = 1;
 pub const XDP_PASSED: i32 = 2;
 pub const XDP_TRANSMITTED: i32 = 3;
 pub const XDP_REDIRECTED: i32 = 4;
@@ -327,6 +328,7 @@ fn of_tc(v: Verdict, f: &mut Frame, model: &Model) -> i32 {
 pub fn of_xdp(fate: Fate) -> i32 {
     match fate {
         Fate::Pass => XDP_PASSED,
+        Fate::Blocked => XDP_DROPPED,
         Fate::Transmit => XDP_TRANSMITTED,
         Fate::Redirect { .. } => XDP_REDIRECTED,
     }

@@ -7,6 +7,7 @@ use aya::{
     maps::{Array, HashMap, lpm_trie},
 };
 use remuda_abi::{
+    block::{self, Block, Padded},
     frontend::{published_bit, published_word},
     names::map,
     own::own_near,
@@ -69,7 +70,16 @@ impl Datapath {
         for (len, key) in &m.ranges6 {
             ranges.insert(&lpm_trie::Key::new(range_prefix_len(*len), Raw(*key)), 1, 0)?;
         }
-        Ok(())
+        let bits4 = m.blocks.iter().map(|(net_be, block)| block::bits4(*net_be, block.prefix_len));
+        let bits6 = m.blocks6.iter().map(|(net_be, block)| block::bits6(*net_be, block.prefix_len));
+        let mut filter = BTreeMap::<u32, u64>::new();
+        for (word, mask) in bits4.chain(bits6).flat_map(block::words) {
+            *filter.entry(word).or_default() |= mask;
+        }
+        store(&mut self.ebpf, map::BLOCK_FILTER, filter.into_iter())?;
+        let blocks: Vec<_> = m.blocks.iter().map(|(net_be, block)| (Padded::new(*net_be), *block)).collect();
+        add_blocks(&mut self.ebpf, map::BLOCKS4, &blocks)?;
+        add_blocks(&mut self.ebpf, map::BLOCKS6, &m.blocks6)
     }
 
     /// Every outside client's last packet was so many seconds earlier.
@@ -90,6 +100,14 @@ fn fill<K: Plain, V: Plain>(ebpf: &mut Ebpf, name: &str, table: &std::collection
     let mut m: HashMap<_, Raw<K>, Raw<V>> = ebpf.map_mut(name).with_context(|| name.to_string())?.try_into()?;
     for (k, v) in table {
         m.insert(Raw(*k), Raw(*v), 0)?;
+    }
+    Ok(())
+}
+
+fn add_blocks<A: Plain>(ebpf: &mut Ebpf, name: &str, blocks: &[(A, Block)]) -> Result<()> {
+    let mut trie: lpm_trie::LpmTrie<_, Raw<A>, Raw<Block>> = ebpf.map_mut(name).context("blocks")?.try_into()?;
+    for (net_be, block) in blocks {
+        trie.insert(&lpm_trie::Key::new(block.prefix_len, Raw(*net_be)), Raw(*block), 0)?;
     }
     Ok(())
 }

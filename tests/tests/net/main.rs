@@ -1,6 +1,7 @@
 //! Real traffic over namespaces: run with `cargo xtask test net` (root).
 
 mod adopt;
+mod blocks;
 mod bpf_log;
 mod certificate;
 mod chance;

@@ -3,6 +3,7 @@
 use aya::maps::{Array, HashMap, LpmTrie, Map, MapData, PerCpuArray};
 use aya::{Ebpf, Pod};
 use remuda_abi::addr::Ip6;
+use remuda_abi::block::{Block, Padded};
 use remuda_abi::clients::ClientSet;
 use remuda_abi::endpoint::{Endpoint, Local, LocalKey};
 use remuda_abi::flow::{Conntrack, FlowKey, Original, VipFlow};
@@ -62,6 +63,9 @@ pub(crate) struct Maps {
     pub(crate) clients: Array<MapData, Raw<ClientSet>>,
     pub(crate) ranges4: LpmTrie<MapData, Raw<RangeKey>, u32>,
     pub(crate) ranges6: LpmTrie<MapData, Raw<RangeKey<Ip6>>, u32>,
+    pub(crate) blocks4: LpmTrie<MapData, Raw<Padded>, Raw<Block>>,
+    pub(crate) blocks6: LpmTrie<MapData, Raw<Ip6>, Raw<Block>>,
+    pub(crate) block_filter: Array<MapData, u64>,
     pub(crate) open_flows: HashMap<MapData, u32, i64>,
     pub(crate) netns: HashMap<MapData, u64, Raw<SocketEndpoint>>,
     pub(crate) rescues4: HashMap<MapData, u32, Raw<Rescue>>,
@@ -110,6 +114,9 @@ impl Maps {
             clients: open(ebpf, map::CLIENTS)?,
             ranges4: open(ebpf, map::RANGES4)?,
             ranges6: open(ebpf, map::RANGES6)?,
+            blocks4: open(ebpf, map::BLOCKS4)?,
+            blocks6: open(ebpf, map::BLOCKS6)?,
+            block_filter: open(ebpf, map::BLOCK_FILTER)?,
             open_flows: open(ebpf, map::OPEN_FLOWS)?,
             netns: open(ebpf, map::NETNS)?,
             rescues4: open(ebpf, map::RESCUES4)?,

@@ -88,6 +88,7 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             affinity_s: value.affinity_s,
             dsr: value.flags & FRONTEND_DSR != 0,
             ranges: Vec::new(),
+            client_rate: value.client_rate,
             host_ip: (value.flags & FRONTEND_BOUND != 0).then(|| ip_of(value.host_ip_be)),
             host_firewall: value.flags & FRONTEND_FIREWALL != 0,
             // A frontend that has these is written once more, with the same result.

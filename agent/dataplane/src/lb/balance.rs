@@ -359,6 +359,7 @@ fn place(
         flags: flags_of(frontend) | if has_outbound { FRONTEND_OUTBOUND } else { was.flags & FRONTEND_OUTBOUND },
         host_ip_be: frontend.settings.host_ip.map_or(0, be),
         affinity_s: frontend.settings.affinity_s,
+        client_rate: frontend.settings.client_rate,
         policy: frontend.settings.policy as u8,
         ..FrontendValue::default()
     };

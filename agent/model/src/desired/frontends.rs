@@ -87,7 +87,17 @@ fn settings(service: &Service, name: Name, check: &mut Checker) -> FrontendSetti
     let affinity_s = at.range("affinity_s", service.affinity_s, 0..=u32::from(u16::MAX)) as u16;
     let (policy, host_firewall) = (policy(&service.balance), service.host_firewall);
     let (dsr, port_handover) = (service.dsr, port_handover(service));
-    FrontendSettings { policy, affinity_s, dsr, ranges, host_firewall, port_handover, ..FrontendSettings::default() }
+    let client_rate = service.client_rate;
+    FrontendSettings {
+        policy,
+        affinity_s,
+        dsr,
+        ranges,
+        host_firewall,
+        port_handover,
+        client_rate,
+        ..Default::default()
+    }
 }
 
 fn port_handover(service: &Service) -> Option<PortHandover> {
@@ -121,7 +131,8 @@ fn host_port_settings(service: Option<&Service>) -> FrontendSettings {
     ranges.sort_unstable();
     ranges.dedup();
     let host_firewall = service.is_some_and(|service| service.host_firewall);
-    FrontendSettings { ranges, host_firewall, port_handover: service.and_then(port_handover), ..Default::default() }
+    let (port_handover, client_rate) = (service.and_then(port_handover), service.map_or(0, |one| one.client_rate));
+    FrontendSettings { ranges, host_firewall, port_handover, client_rate, ..Default::default() }
 }
 
 fn policy(word: &str) -> Policy {

@@ -23,6 +23,14 @@ fn a_look_up_says_what_its_entry_means() {
 }
 
 #[test]
+fn a_look_up_of_a_block_names_its_network() {
+    let key = [32u32.to_ne_bytes(), [203, 0, 113, 7], [0; 4]].concat();
+    assert_eq!(said(map::BLOCKS4, key.clone(), None), "203.0.113.7 is not blocked");
+    let block = bytes_of(&Block::new(24, 9, 0)).to_vec();
+    assert_eq!(said(map::BLOCKS4, key, Some(block)), "203.0.113.7 matches the block of 203.0.113.0/24");
+}
+
+#[test]
 fn what_is_asked_twice_in_a_row_is_told_once() {
     let asked = Note::Asked { map: map::NODES, key: vec![0; 4], value: None };
     let counted = Note::Counted(Counter::Popped);

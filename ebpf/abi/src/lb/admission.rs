@@ -35,6 +35,7 @@ pub const fn cell(budget: Budget, id: u32) -> u32 {
 }
 
 /// What one flow costs at a rate; 0 = no limit.
+#[inline(always)]
 pub const fn cost_ns(flows_per_s: u32) -> u32 {
     match flows_per_s {
         0 => 0,
@@ -45,8 +46,14 @@ pub const fn cost_ns(flows_per_s: u32) -> u32 {
 /// May one more flow begin? `due_ns` is the cell, which then counts it.
 #[inline(always)]
 pub fn admits(due_ns: &mut u64, now_ns: u64, cost_ns: u32) -> bool {
+    admits_within(due_ns, now_ns, cost_ns, BURST_NS)
+}
+
+/// [`admits`] with another burst.
+#[inline(always)]
+pub(crate) fn admits_within(due_ns: &mut u64, now_ns: u64, cost_ns: u32, burst_ns: u64) -> bool {
     let due = *due_ns;
-    if due > now_ns.wrapping_add(BURST_NS) {
+    if due > now_ns.wrapping_add(burst_ns) {
         return false;
     }
     let from = if due > now_ns { due } else { now_ns };

@@ -81,8 +81,10 @@ pub struct Frontend {
     pub traffic: u32,
     /// With [`FRONTEND_BOUND`]: the only address at which the port answers.
     pub host_ip_be: u32,
+    /// New flows per second from one outside client ([`crate::sources`]); 0 = no limit.
+    pub client_rate: u32,
 }
-plain!(Frontend = 40 / 4);
+plain!(Frontend = 44 / 4);
 
 /// How a backend is chosen.
 #[repr(u8)]

@@ -1,6 +1,7 @@
 //! Layouts of the load balancer: frontends, backends, policies, rate limits and traffic counters.
 
 pub mod admission;
+pub mod block;
 pub mod clients;
 pub mod frontend;
 pub mod handover;
@@ -11,4 +12,5 @@ pub mod policy;
 pub mod port_ring;
 pub mod port_rules;
 pub mod rescue;
+pub mod sources;
 pub mod traffic;

@@ -14,10 +14,12 @@ pub use audit::{AuditEntry, AuditResult, AuditRetention};
 pub use hook::{Hook, HookAction, HookCreate, HookCreated};
 pub use quota::{Quota, QuotaLimits, QuotaUsage};
 
-/// A role in one environment. Each role includes the ones before it.
+/// A role in one environment. From `read-only` on, each role includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
+    /// Only for API keys. Can list and change blocks, and nothing else.
+    Blocker = -1,
     /// Can view objects and read logs.
     ReadOnly,
     /// Can also deploy stacks without host access, and run commands in their containers.
@@ -29,10 +31,17 @@ pub enum Role {
 }
 
 impl Role {
+    /// The roles that a member can have.
     pub const ALL: [Role; 4] = [Role::ReadOnly, Role::Restricted, Role::Member, Role::Owner];
+
+    /// Whether it has every right of `other`.
+    pub fn includes(self, other: Role) -> bool {
+        if other == Role::Blocker { self == other || self >= Role::Member } else { self >= other }
+    }
 
     pub fn name(self) -> &'static str {
         match self {
+            Role::Blocker => "blocker",
             Role::ReadOnly => "read-only",
             Role::Restricted => "restricted",
             Role::Member => "member",
@@ -53,8 +62,9 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Role, String> {
         // Rancher writes `readonly`.
         let name = if text == "readonly" { "read-only" } else { text };
-        let found = Role::ALL.into_iter().find(|role| role.name() == name);
-        found.ok_or_else(|| "the roles are owner, member, restricted and read-only".to_owned())
+        let found = Role::ALL.into_iter().chain([Role::Blocker]).find(|role| role.name() == name);
+        found
+            .ok_or_else(|| "the roles are owner, member, restricted and read-only, and blocker for API keys".to_owned())
     }
 }
 

@@ -43,16 +43,16 @@ pub struct File {
 }
 
 /// As the REST API writes it.
-mod base64 {
+pub(super) mod base64 {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     use super::Content;
 
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
         Content(bytes.to_vec()).serialize(serializer)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        Content::deserialize(deserializer).map(|content| content.0)
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: From<Vec<u8>>>(deserializer: D) -> Result<T, D::Error> {
+        Content::deserialize(deserializer).map(|content| content.0.into())
     }
 }

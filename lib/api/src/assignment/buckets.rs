@@ -5,15 +5,16 @@
 //! of the buckets that differ, and replaces those buckets, so it also carries deletions. A digest depends only on
 //! contents, so a new leader computes the same ones. Agents never compute one.
 //!
-//! The division into buckets is part of the protocol. A different one needs new field numbers.
+//! The division into buckets is part of the protocol. A different one needs new field numbers, but a new kind of record
+//! can add buckets at the end.
 
 use std::ops::Range;
 
-use super::{Assignment, Blob, Check, Container, Endpoint, Identity, Node, Policy, Ring, Service, StateCopy};
+use super::{Assignment, Blob, BlockSet, Check, Container, Endpoint, Identity, Node, Policy, Ring, Service, StateCopy};
 
 /// Neighbouring IDs are allocated together and tend to change together, so they share a bucket.
 const ADJACENT_IDS: usize = 8;
-const BUCKETS: usize = StateCopy::BUCKETS.end;
+const BUCKETS: usize = BlockSet::BUCKETS.end;
 
 /// A record that belongs to a bucket.
 pub trait Bucketed {
@@ -75,6 +76,8 @@ bucketed! {
     checks: Check, endpoint_id: u32, by_id, 896..904;
     blobs: Blob, id: str, by_name, 904..968;
     copies: StateCopy, key: str, by_name, 968..1096;
+    // These are the same for all hosts too. An agent without the feature ignores them and their buckets.
+    block_sets: BlockSet, id: str, by_name, 1096..1608;
 }
 
 /// The digest of each bucket: the wrapping sum of its records' digests, so 0 if it is empty.
@@ -163,7 +166,8 @@ mod tests {
     #[test]
     fn the_buckets_of_keys_never_change() {
         let buckets = [Endpoint::bucket_of(&4_105), Container::bucket_of("web-1"), StateCopy::bucket_of("head")];
-        assert_eq!((buckets, BUCKETS), ([1, 864 + 24, 968 + 96], 1_096));
+        assert_eq!((buckets, BUCKETS), ([1, 864 + 24, 968 + 96], 1_608));
+        assert_eq!(BlockSet::bucket_of("a#0"), 1_096 + 142);
     }
 
     #[test]

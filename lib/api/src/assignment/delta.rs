@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Assignment, Blob, Check, Container, Endpoint, Environment, Fleet, Node, Ring, Service, StateCopy};
 
 use super::VolumeTask;
-use super::{Identity, Policy};
+use super::{BlockSet, Identity, Policy};
 
 /// From one generation to the next.
 #[derive(Clone, PartialEq, prost::Message, Serialize, Deserialize)]
@@ -73,6 +73,12 @@ pub struct Delta {
     #[prost(string, repeated, tag = "46")]
     #[serde(skip)]
     pub removed_volume_tasks: Vec<String>,
+    #[prost(message, repeated, tag = "190")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub block_sets: Vec<BlockSet>,
+    #[prost(string, repeated, tag = "191")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_block_sets: Vec<String>,
 }
 
 /// Why a delta was not applied; the agent asks for a full assignment.
@@ -100,6 +106,7 @@ impl Assignment {
         merge(&mut self.identities, delta.identities, &delta.removed_identities);
         merge(&mut self.policies, delta.policies, &delta.removed_policies);
         merge(&mut self.volume_tasks, delta.volume_tasks, &delta.removed_volume_tasks);
+        merge(&mut self.block_sets, delta.block_sets, &delta.removed_block_sets);
         self.fleet = delta.fleet.or(self.fleet.take());
         self.environment = delta.environment.or(self.environment.take());
         self.generation = delta.to;
@@ -119,6 +126,7 @@ impl Assignment {
         let (identities, removed_identities) = diff(&self.identities, &next.identities);
         let (policies, removed_policies) = diff(&self.policies, &next.policies);
         let (volume_tasks, removed_volume_tasks) = diff(&self.volume_tasks, &next.volume_tasks);
+        let (block_sets, removed_block_sets) = diff(&self.block_sets, &next.block_sets);
         Delta {
             from: self.generation,
             to: next.generation,
@@ -146,6 +154,8 @@ impl Assignment {
             removed_policies,
             volume_tasks,
             removed_volume_tasks,
+            block_sets,
+            removed_block_sets,
         }
     }
 
@@ -162,6 +172,7 @@ impl Assignment {
         self.identities.sort_by_key(Keyed::key);
         self.policies.sort_by_key(Keyed::key);
         self.volume_tasks.sort_by_key(Keyed::key);
+        self.block_sets.sort_by(|one, other| one.id.cmp(&other.id));
     }
 }
 
@@ -200,6 +211,7 @@ keyed! {
     Identity, id: u32;
     Policy, name: String;
     VolumeTask, id: String;
+    BlockSet, id: String;
 }
 
 fn merge<R: Keyed>(held: &mut Vec<R>, upserts: Vec<R>, removed: &[R::Key]) {

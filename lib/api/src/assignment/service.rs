@@ -50,6 +50,10 @@ pub struct Service {
     /// CIDR; empty = all.
     #[prost(string, repeated, tag = "14")]
     pub source_ranges: Vec<String>,
+    /// See [`crate::traffic::TrafficSpec::client_rate`]. 0 means no limit.
+    #[prost(uint32, tag = "190")]
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub client_rate: u32,
     /// It is being removed: no name leads here any more; who was told its VIP is served by containers that drain.
     #[prost(bool, tag = "15")]
     pub leaving: bool,

@@ -225,7 +225,8 @@ tables! {
         now("time_limit"), now("idle"), now_in("autoscale", Map(&AUTOSCALE)), now_in("schedule", Map(&SCHEDULE)),
         now_in("scale_policy", Map(&rancher::SCALE_POLICY)),
         now("docker_socket"), now("eject"), now("rollout_analysis"), now_in("canary", List(&CANARY_STEP)),
-        now_in("identity", Map(&IDENTITY)), now("host_firewall"), now("link_local"), now("templates"), now("ship_mounts"), now("http"),
+        now_in("identity", Map(&IDENTITY)), now("host_firewall"), now("client_rate"),
+        now("link_local"), now("templates"), now("ship_mounts"), now("http"),
     ];
     CANARY_STEP, "a step such as `{weight: 10, pause: 1m}`": [now("weight"), now("pause")];
     AUTOSCALE, "a map such as `{min: 2, max: 10, cpu: 70%}`": [

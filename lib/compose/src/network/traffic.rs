@@ -114,7 +114,7 @@ pub(crate) fn check(entry: &Field, service: &ServiceSpec, report: &mut Report) {
             let message = "requires `balance: source`: add that, or remove this key";
             entry.problem_at_key(message, report);
         }
-        key @ ("source_ranges" | "host_firewall") if !is_published => {
+        key @ ("source_ranges" | "client_rate" | "host_firewall") if !is_published => {
             let message = format!("`{key}` has no effect, because the service publishes no port");
             report.notice(entry.key_place(), message);
         }

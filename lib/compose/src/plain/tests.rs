@@ -27,7 +27,8 @@ const EXAMPLES: &str = r#"{
     "x-remuda.drain_timeout_ms": 0, "x-remuda.start_on_create": false, "x-remuda.retain_ip": true,
     "x-remuda.weight": 7, "x-remuda.balance": "source", "x-remuda.affinity_timeout": "90s",
     "x-remuda.warmup": "45s", "x-remuda.prefer": "node.labels.zone", "x-remuda.dsr": false,
-    "x-remuda.source_ranges": ["192.0.2.0/24"], "x-remuda.host_firewall": true, "x-remuda.link_local": true,
+    "x-remuda.source_ranges": ["192.0.2.0/24"], "x-remuda.client_rate": 50,
+    "x-remuda.host_firewall": true, "x-remuda.link_local": true,
     "x-remuda.eject": true, "x-remuda.canary": [{"weight": 10, "pause": "5s"}], "x-remuda.rollout_analysis": false,
     "x-remuda.dns.order": "nearest", "x-remuda.dns.limit": 2, "x-remuda.dns.ttl": 0,
     "x-remuda.dns.when_empty": "last_resort", "x-remuda.dns.include_unhealthy": true, "x-remuda.dns.rescue": true

@@ -42,6 +42,9 @@ fn what_cannot_be_meant_is_refused_at_its_place() {
         ("balance: roundrobin", "x-remuda.balance", "`prefer-local`"),
         ("balance: source, affinity_timeout: 20h", "x-remuda.affinity_timeout", "up to 18 h"),
         ("balance: least, affinity_timeout: 5s", "x-remuda.affinity_timeout", "requires `balance: source`"),
+        ("client_rate: 0", "x-remuda.client_rate", "connections per second"),
+        ("client_rate: 1000001", "x-remuda.client_rate", "connections per second"),
+        ("client_rate: 10/s", "x-remuda.client_rate", "connections per second"),
         ("dsr: maybe", "x-remuda.dsr", "`true` or `false`"),
         ("source_ranges: [203.0.113.1/24]", "x-remuda.source_ranges[0]", "write 203.0.113.0/24"),
         ("source_ranges: [203.0.113.0/33]", "x-remuda.source_ranges[0]", "IPv4 or IPv6"),
@@ -60,6 +63,12 @@ fn what_cannot_be_meant_is_refused_at_its_place() {
 fn ranges_of_a_service_that_publishes_nothing_are_noticed() {
     let said = notices(&web_file("x-remuda: {source_ranges: 203.0.113.0/24}"));
     assert!(said.iter().any(|line| line.contains("publishes no port")), "{said:?}");
+}
+
+#[test]
+fn client_rate_is_read_and_needs_a_published_port() {
+    assert_eq!(traffic("client_rate: 50").client_rate, Some(50));
+    assert!(notices(&web_file("x-remuda: {client_rate: 50}"))[0].contains("publishes no port"));
 }
 
 mod eject_tests {

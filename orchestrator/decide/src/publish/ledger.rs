@@ -11,7 +11,7 @@ use prost::Message;
 use prost::bytes::Bytes;
 use remuda_api::assignment::buckets::{Bucketed, Digests};
 use remuda_api::assignment::{
-    Assignment, Blob, Check, Container, Delta, Endpoint, Environment, Fleet, Node, Ring, Service,
+    Assignment, Blob, BlockSet, Check, Container, Delta, Endpoint, Environment, Fleet, Node, Ring, Service,
 };
 use remuda_api::link::{Update, UpdateKind};
 
@@ -42,6 +42,7 @@ pub struct Ledger {
     endpoints: Records<u32, Endpoint>,
     rings: Records<u32, Ring>,
     policy: super::policy::Published,
+    blocks: super::blocks::Published,
     hosts: BTreeMap<u32, Own>,
     /// What all hosts are told, by the generation they hold; 0 = none.
     encoded: BTreeMap<u64, Bytes>,
@@ -95,6 +96,7 @@ impl Ledger {
         self.endpoints.replace(generation, old_endpoints, endpoints);
         self.rings.follow(generation, rings.into_iter().map(|ring| (ring.frontend_id, ring)));
         self.policy.follow(state);
+        self.blocks.follow(&self.state, state, &mut self.digests);
         self.hosts.retain(|node_id, _| state.nodes.contains_key(node_id));
         for node_id in state.nodes.keys() {
             let own = self.hosts.entry(*node_id).or_default();
@@ -148,7 +150,8 @@ impl Ledger {
         reveal: impl FnOnce(&mut Vec<Blob>),
     ) -> Option<(u64, Encoded)> {
         let mut wanted = held.changes_to(&self.digests).bucket_set();
-        wanted.truncate(Container::BUCKETS.start);
+        // The buckets of the host's own records do not affect the shared part.
+        wanted[Container::BUCKETS.start..BlockSet::BUCKETS.start].fill(false);
         if wanted[Endpoint::BUCKETS].iter().filter(|is_wanted| **is_wanted).count() > Endpoint::BUCKETS.len() / 2 {
             return None;
         }
@@ -195,6 +198,7 @@ impl Ledger {
         let rings = in_buckets(self.rings.changed(from), is_wanted).iter().map(|ring| as_step(ring, from)).collect();
         let identities = in_buckets(self.policy.identities.changed(from), is_wanted);
         let policies = in_buckets(self.policy.policies.changed(from), is_wanted);
+        let block_sets = in_buckets(self.blocks.changed(from), is_wanted);
         let kind = match from {
             0 => UpdateKind::Full(Assignment {
                 identities,
@@ -204,6 +208,7 @@ impl Ledger {
                 services,
                 endpoints,
                 rings,
+                block_sets,
                 ..Assignment::default()
             }),
             _ => UpdateKind::Delta(Delta {
@@ -214,6 +219,8 @@ impl Ledger {
                 rings,
                 identities,
                 policies,
+                block_sets,
+                removed_block_sets: self.blocks.gone(from),
                 removed_identities: self.policy.identities.gone(from),
                 removed_policies: self.policy.policies.gone(from),
                 removed_nodes: self.nodes.gone(from),
@@ -269,7 +276,8 @@ impl Ledger {
         let counts = [self.endpoints.gone_count(), self.services.gone_count(), self.rings.gone_count()];
         let of_hosts: usize =
             self.hosts.values().map(|own| own.containers.gone_count() + own.checks.gone_count()).sum();
-        if counts.into_iter().chain([of_hosts, self.policy.policies.gone_count()]).all(|count| count <= GONE_MAX) {
+        let others = [of_hosts, self.policy.policies.gone_count(), self.blocks.sets.gone_count()];
+        if counts.into_iter().chain(others).all(|count| count <= GONE_MAX) {
             return;
         }
         self.oldest = self.generation;
@@ -279,6 +287,7 @@ impl Ledger {
         self.rings.forget_gone();
         self.policy.identities.forget_gone();
         self.policy.policies.forget_gone();
+        self.blocks.sets.forget_gone();
         for own in self.hosts.values_mut() {
             own.containers.forget_gone();
             own.checks.forget_gone();

@@ -218,7 +218,7 @@ pub async fn names(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Res
 type Hosts = Vec<(u32, String)>;
 
 /// The named host, or all of them; by name.
-pub(super) fn hosts(fleet: &Fleet, query: &Query) -> Result<Hosts, Refusal> {
+pub(crate) fn hosts(fleet: &Fleet, query: &Query) -> Result<Hosts, Refusal> {
     let state = fleet.state();
     let id_and_name = |node: &Arc<state::Node>| (node.id, node.name.clone());
     if let Some(name) = query.text("host") {
@@ -301,7 +301,11 @@ async fn next(session: &mut Session) -> Result<Option<Vec<u8>>, NoAnswer> {
     }
 }
 
-pub(super) async fn ask_all<T: DeserializeOwned>(fleet: &Fleet, hosts: Hosts, question: &Question) -> Answers<T> {
+pub(crate) async fn ask_all<T: DeserializeOwned>(
+    fleet: &Fleet,
+    hosts: Hosts,
+    question: &Question,
+) -> Answers<T> {
     let asked = hosts.into_iter().map(|(id, name)| async move { (name, ask::<T>(fleet, id, question).await) });
     let mut answers = Answers { rows: Vec::new(), unanswered: Vec::new() };
     for (name, answered) in join_all(asked).await {

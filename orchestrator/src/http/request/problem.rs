@@ -17,7 +17,9 @@ use crate::store::StoreError;
 
 /// A stack of a thousand services fits.
 pub const BODY_MAX_BYTES: usize = 4 << 20;
-/// A body of the largest size comes through a slow line in this.
+/// The longest block list fits, also if all its entries are IPv6 addresses in full.
+const LARGE_BODY_MAX_BYTES: usize = 16 << 20;
+/// The time for [`BODY_MAX_BYTES`] to arrive over a slow line.
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A body larger than this is not even thrown away: the connection ends.
@@ -144,24 +146,47 @@ pub struct Body<T>(pub T);
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
     type Rejection = Refusal;
     async fn from_request(request: Request, _: &S) -> Result<Self, Refusal> {
-        let is_json = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-        if !is_json.is_some_and(|kind| kind.starts_with("application/json")) {
-            return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be application/json"));
-        }
-        let bytes = read_in_time(request.into_body()).await?;
-        axum::Json::<T>::from_bytes(&bytes).map(|axum::Json(value)| Body(value)).map_err(|why| body_refusal(&why))
+        parse(&read_json(request, BODY_MAX_BYTES).await?).map(Body)
     }
+}
+
+/// Like [`Body`], with a limit of [`LARGE_BODY_MAX_BYTES`].
+pub struct LargeBody<T>(pub T);
+
+impl<S: Send + Sync, T: DeserializeOwned + Send + 'static> FromRequest<S> for LargeBody<T> {
+    type Rejection = Refusal;
+    async fn from_request(request: Request, _: &S) -> Result<Self, Refusal> {
+        let bytes = read_json(request, LARGE_BODY_MAX_BYTES).await?;
+        computed(move || parse(&bytes).map(LargeBody)).await?
+    }
+}
+
+async fn read_json(request: Request, max_bytes: usize) -> Result<Vec<u8>, Refusal> {
+    let is_json = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    if !is_json.is_some_and(|kind| kind.starts_with("application/json")) {
+        return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be application/json"));
+    }
+    read_limited(request.into_body(), max_bytes).await
+}
+
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
+    axum::Json::<T>::from_bytes(bytes).map(|axum::Json(value)| value).map_err(|why| body_refusal(&why))
 }
 
 /// The whole body, within [`BODY_TIMEOUT`].
 pub async fn read_in_time(body: axum::body::Body) -> Result<Vec<u8>, Refusal> {
+    read_limited(body, BODY_MAX_BYTES).await
+}
+
+async fn read_limited(body: axum::body::Body, max_bytes: usize) -> Result<Vec<u8>, Refusal> {
+    let timeout = BODY_TIMEOUT * max_bytes.div_ceil(BODY_MAX_BYTES) as u32;
     let late = |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "timed out while reading the request body");
-    tokio::time::timeout(BODY_TIMEOUT, read(body)).await.map_err(late)?
+    tokio::time::timeout(timeout, read(body, max_bytes)).await.map_err(late)?
 }
 
 /// The whole body. One that is too large is read on for a while and thrown away: who is cut off in the middle of
 /// sending sees a broken connection instead of the answer.
-async fn read(body: axum::body::Body) -> Result<Vec<u8>, Refusal> {
+async fn read(body: axum::body::Body, max_bytes: usize) -> Result<Vec<u8>, Refusal> {
     let (mut bytes, mut count) = (Vec::new(), 0);
     let mut chunks = body.into_data_stream();
     while let Some(chunk) = chunks.next().await {
@@ -169,14 +194,14 @@ async fn read(body: axum::body::Body) -> Result<Vec<u8>, Refusal> {
             |why: axum::Error| Refusal::new(StatusCode::BAD_REQUEST, format!("cannot read the request body: {why}"));
         let chunk = chunk.map_err(broken)?;
         count += chunk.len();
-        if count <= BODY_MAX_BYTES {
+        if count <= max_bytes {
             bytes.extend_from_slice(&chunk);
         } else if count > BODY_DISCARDED_MAX_BYTES {
             break;
         }
     }
-    let too_large = || format!("the request body is larger than {}", units::bytes(BODY_MAX_BYTES as u64));
-    if count > BODY_MAX_BYTES { Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, too_large())) } else { Ok(bytes) }
+    let too_large = || format!("the request body is larger than {}", units::bytes(max_bytes as u64));
+    if count > max_bytes { Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, too_large())) } else { Ok(bytes) }
 }
 
 fn body_refusal(rejection: &JsonRejection) -> Refusal {

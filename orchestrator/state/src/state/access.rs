@@ -53,7 +53,7 @@ impl Grant {
     /// Whether it includes every right that `other` gives.
     pub fn covers(&self, other: &Grant) -> bool {
         let has_stacks = self.stacks.as_ref().is_none_or(|own| other.stacks.as_ref().is_some_and(|s| s.is_subset(own)));
-        self.role >= other.role && (self.host_access || !other.host_access) && has_stacks
+        self.role.includes(other.role) && (self.host_access || !other.host_access) && has_stacks
     }
 }
 

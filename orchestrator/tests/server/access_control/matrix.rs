@@ -33,6 +33,7 @@ fn documented() -> BTreeMap<String, (usize, bool)> {
 }
 
 fn level(permission: &str) -> usize {
+    let permission = permission.trim_end_matches(" or blocker");
     PERMISSIONS.iter().position(|known| *known == permission).unwrap_or_else(|| panic!("permission {permission}"))
 }
 
@@ -92,6 +93,7 @@ async fn callers(fleet: &Fleet) -> Vec<(&'static str, Api, &'static str)> {
         (Api::in_environment(fleet.server(), "default"), Api::in_environment(fleet.server(), "staging"));
     let mut all = vec![("admin", fleet.api.clone(), "administrator"), ("admin", staging.clone(), "administrator")];
     for (name, mut request, highest) in [
+        ("blocker", json!({"role": "blocker"}), "authenticated"),
         ("read-only", json!({"role": "read-only"}), "read-only"),
         ("restricted", json!({"role": "restricted"}), "restricted"),
         ("member", json!({"role": "member"}), "member with host access"),
@@ -136,7 +138,10 @@ async fn every_route_requires_its_documented_permission_and_a_denied_request_cha
             let (needed, takes_stack_keys) =
                 *documented.get(&route).unwrap_or_else(|| panic!("{route}: not in api.md"));
             let example = &operation["requestBody"]["content"]["application/json"]["example"];
-            let is_permitted = needed <= level(highest) && (name != "one-stack" || takes_stack_keys);
+            // A key of another environment has no rights here, whatever its role.
+            let is_blocker = name == "blocker" && highest != "public";
+            let is_permitted = needed <= level(highest) && (name != "one-stack" || takes_stack_keys)
+                || is_blocker && path.starts_with("/v1/block");
             let names_a_stack = path.contains("{stack}") || path.starts_with("/v1/containers/");
             if needed > 0 && (!is_permitted || name == "one-stack" && names_a_stack) {
                 denied.push((method.clone(), fill(path, true), example));

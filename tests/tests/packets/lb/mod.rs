@@ -3,6 +3,7 @@
 mod admission;
 mod autoscaling_tests;
 mod backend;
+mod blocks;
 mod chance;
 mod chance6;
 mod crowd;

@@ -33,6 +33,16 @@ fn what_a_service_asks_for_reaches_its_frontends_and_what_is_about_outside_only_
 }
 
 #[test]
+fn a_client_rate_applies_to_published_and_host_ports_but_not_to_the_vip() {
+    let mut assignment = asking(|service| service.client_rate = 50);
+    let port = assignment.services[0].ports[0].clone();
+    assignment.containers[0].host_ports =
+        vec![remuda_api::assignment::ServicePort { mode: "host".into(), published: 9090, frontend_id: 0, ..port }];
+    let (desired, host_port) = (ok(&assignment), FrontendKey::HostPort { protocol: 6, port: 9090 });
+    assert_eq!([PUBLISHED, host_port, VIP].map(|key| settings(&desired, key).client_rate), [50, 50, 0]);
+}
+
+#[test]
 fn every_word_for_a_policy_is_known_and_one_of_a_newer_server_is_the_default() {
     for balance in remuda_api::traffic::Balance::all() {
         let desired = ok(&asking(|service| service.balance = balance.name().into()));

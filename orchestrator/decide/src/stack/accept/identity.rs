@@ -21,6 +21,12 @@ pub(super) fn check(state: &State, name: &str, service: &ServiceSpec, faults: &m
     if identity.role == Role::Owner {
         faults.add(at(".role"), "cannot be owner, because an owner can create permanent keys: use member");
     }
+    if identity.role == Role::Blocker {
+        faults.add(
+            at(".role"),
+            "cannot be blocker: create such a key with `remuda key create`, and mount it as a secret",
+        );
+    }
     if identity.stacks.len() > STACKS_MAX {
         faults.add(at(".stacks"), format!("has more than {STACKS_MAX} names: use `*` for the whole environment"));
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ipnetwork::IpNetwork;
 use remuda_api::spec::{EndpointMode, NetworkMode, ServiceMode, ServiceSpec};
-use remuda_api::traffic::{AFFINITY_MAX_S, Balance, CANARY_STEPS_MAX, SOURCE_RANGES_MAX, TrafficSpec};
+use remuda_api::traffic::{AFFINITY_MAX_S, Balance, CANARY_STEPS_MAX, CLIENT_RATE_MAX, SOURCE_RANGES_MAX, TrafficSpec};
 use remuda_api::units;
 use remuda_api::update::DELAY_MAX_MS;
 
@@ -29,6 +29,9 @@ pub(super) fn check(service: &ServiceSpec, at: &At, faults: &mut Faults) {
         }
     }
     ranges(&traffic.source_ranges, at, faults);
+    if traffic.client_rate.is_some_and(|rate| !(1..=CLIENT_RATE_MAX).contains(&rate)) {
+        faults.add(at("traffic.client_rate"), format!("must be from 1 to {CLIENT_RATE_MAX} connections per second"));
+    }
     super::balance::check(service, at, faults);
     let has_backends = service.has_containers() && !service.job && service.network_mode == NetworkMode::Managed;
     for (field, is_set) in [("traffic.eject", traffic.eject), ("traffic.canary", !traffic.canary.is_empty())] {

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use remuda_api::access::{HookAction, Role};
 use remuda_api::blob::{BlobKind, Content};
+use remuda_api::block::NewBlock;
 use remuda_api::encryption::Encryption;
 use remuda_api::ingress::{AcmeSettings, IngressSettings};
 use remuda_api::spec::StackSpec;
+use remuda_decide::network::blocks;
 use remuda_decide::state::{Blob, Certificate, Grant, Hook, Rest, Service, State};
 use remuda_decide::{accept, blobs, declare, encryption, rebalance, reconcile, revisions};
 use remuda_ingress::{renewal, service};
@@ -137,6 +139,12 @@ pub fn configure_ingress(state: &mut State, _now_ms: u64) -> Result<String, Stri
 pub fn rotate_gossip_key(state: &mut State, _now_ms: u64) -> Result<String, String> {
     Arc::make_mut(&mut state.fleet).gossip_rotation.is_requested = true;
     Ok("requested".into())
+}
+
+/// The block expires soon, so its controller has to remove it.
+pub fn block_client(state: &mut State, now_ms: u64) -> Result<String, String> {
+    let request = NewBlock::new("203.0.113.7".into(), Some(10), String::new());
+    blocks::add(state, request, "key admin", now_ms).map(|block| block.network).map_err(|error| error.message)
 }
 
 /// Gives every service a hook, which has to go when its service does.

@@ -28,6 +28,7 @@ pub enum Step {
     RotateGossipKey,
     AddHooks,
     AddFloatingAddress,
+    BlockClient,
     UploadCertificate,
     ConfigureIngress,
     Backup,
@@ -134,7 +135,13 @@ pub fn draw(focus: Focus, random: &mut Random) -> Step {
         (focus.has_options, &[release(Release::Secrets), Step::AddHooks, Step::Restart { service }]),
         (
             focus.has_network,
-            &[Step::SwitchEncryption, Step::RotateKeys, Step::RotateGossipKey, Step::AddFloatingAddress],
+            &[
+                Step::SwitchEncryption,
+                Step::RotateKeys,
+                Step::RotateGossipKey,
+                Step::AddFloatingAddress,
+                Step::BlockClient,
+            ],
         ),
         (focus.has_restores, &[Step::UploadCertificate, Step::ConfigureIngress, Step::Backup, restore, restore]),
     ];

@@ -85,6 +85,7 @@ impl World {
             Step::RotateGossipKey => operator::rotate_gossip_key,
             Step::AddHooks => operator::add_hooks,
             Step::AddFloatingAddress => operator::add_floating_address,
+            Step::BlockClient => operator::block_client,
             Step::UploadCertificate => operator::upload_certificate,
             Step::ConfigureIngress => operator::configure_ingress,
             Step::RunJob => |state, now_ms| {
