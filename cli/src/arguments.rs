@@ -19,7 +19,7 @@ use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start
 use crate::command::fleet::{env, host, key, resync, token};
 use crate::command::image;
 use crate::command::ingress::{cert, routes, switch};
-use crate::command::network::{address, dns, drops, flows, named, policy, top, trace};
+use crate::command::network::{address, block, dns, drops, flows, named, policy, top, trace};
 use crate::command::observe::{events, exec, inspect, logs, port_forward, ps, services, why};
 use crate::command::storage::{config, registry, secret, volume};
 use crate::command::tool::{completion, context, man, version};
@@ -290,6 +290,9 @@ same file does not start a service that was stopped with this command.")]
   remuda address rm 203.0.113.10"
     )]
     Address(address::Command),
+    /// Block clients at the published ports of every host
+    #[command(subcommand, arg_required_else_help = true, after_help = block::EXAMPLES)]
+    Block(block::Command),
     /// Enable, disable or inspect the built-in HTTP ingress
     #[command(subcommand, arg_required_else_help = true, after_help = switch::EXAMPLES)]
     Ingress(switch::Command),
@@ -370,7 +373,7 @@ The exit code is that of the command.")]
     /// Show dropped packets and the reasons
     #[command(after_help = drops::EXAMPLES)]
     Drops(drops::Args),
-    /// Show traffic rates by service and host
+    /// Show traffic rates by service and host, or the heaviest clients
     #[command(after_help = top::EXAMPLES)]
     Top(top::Args),
     /// Validate and print a Compose file, or manage configs

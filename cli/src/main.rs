@@ -137,6 +137,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Image(command) => command::image::run(command, connection).await,
         Command::Registry(command) => command::storage::registry::run(command, connection).await,
         Command::Address(command) => command::network::address::run(command, &client()?).await,
+        Command::Block(command) => command::network::block::run(command, &client()?).await,
         Command::Ingress(command) => command::ingress::switch::run(command, &client()?).await,
         Command::Routes(args) => command::ingress::routes::run(args, &client()?).await,
         Command::Cert(command) => command::ingress::cert::run(command, &client()?).await,

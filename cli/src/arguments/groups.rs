@@ -11,7 +11,7 @@ pub const GROUPS: [(&str, &[&str]); 12] = [
         &["stacks", "services", "catalog", "run", "start", "stop", "restart", "rm", "wait", "export", "cron", "hook"],
     ),
     ("Manage configuration and data", &["config", "secret", "volume", "network", "policy", "image", "registry"]),
-    ("Route HTTP", &["ingress", "routes", "cert"]),
+    ("Manage incoming traffic", &["ingress", "routes", "cert", "block"]),
     (
         "Manage the fleet",
         &["hosts", "host", "servers", "rebalance", "token", "ca", "env", "encryption", "address", "notify"],

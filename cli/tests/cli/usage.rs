@@ -201,7 +201,7 @@ fn the_list_of_commands_is_complete_and_hides_what_only_the_agent_starts() {
         .collect();
     let expected = "up status ps logs exec scale rollout down ui init join leave doctor server agent cni \
                     stacks services catalog run start stop restart rm wait export cron hook config secret volume network policy image \
-                    registry ingress routes cert hosts host servers rebalance token ca env encryption address notify \
+                    registry ingress routes cert block hosts host servers rebalance token ca env encryption address notify \
                     login logout whoami user member provider key quota audit backup restore reconnect resync recover \
                     why inspect events stats port-forward support-bundle \
                     dns trace flows drops top stack service node swarm docker-api context version completion man";

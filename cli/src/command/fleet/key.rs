@@ -28,6 +28,7 @@ Roles:
   restricted   also deploy stacks without host access, and run commands in containers
   member       also manage hosts and shared settings, and deploy services with host access
   owner        also manage members, keys and stack quotas, and read the audit log
+  blocker      only list, add and remove blocks, for tools such as fail2ban
 
 Without --role, --stack or --no-host-access, the key is an owner, and in the default environment an administrator.")]
     Create(CreateArgs),
@@ -58,7 +59,7 @@ pub struct CreateArgs {
     /// Reject settings that give access to a host, such as bind mounts (including docker.sock), privileged mode and devices
     #[arg(long, conflicts_with = "role")]
     no_host_access: bool,
-    /// The key's role in its environment: owner, member, restricted or read-only
+    /// The key's role in its environment: owner, member, restricted, read-only or blocker
     #[arg(long)]
     role: Option<Role>,
     /// Limit the key to this stack; can be repeated. The default role is then restricted

@@ -1,6 +1,7 @@
-//! Commands that manage networks and external addresses, and diagnose the network.
+//! Commands that manage networks, external addresses and blocks, and diagnose the network.
 
 pub mod address;
+pub mod block;
 pub mod dns;
 pub mod doctor;
 pub mod drops;

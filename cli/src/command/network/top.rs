@@ -1,16 +1,19 @@
-//! `remuda top`: how much goes where, per second, by service and host.
+//! `remuda top`: how much goes where, per second, by service and host or by client.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use remuda_api::block::{CLIENTS_DEFAULT, CLIENTS_MAX, Clients};
 use remuda_api::see::{Drop, Question, Rate, Traffic};
 use serde::Serialize;
 use tokio::time::Instant;
 
+use crate::client::Refusal;
 use crate::client::connection::ConnectionArgs;
 use crate::client::packets::{LocalArgs, Source};
+use crate::common::escape::errln;
 use crate::common::failure::{Failure, Outcome};
 use crate::output::listing::{Format, OutputArgs, json, out, out_raw, print};
 use crate::output::tables::backends;
@@ -18,6 +21,7 @@ use crate::output::tables::backends;
 pub const EXAMPLES: &str = "Examples:
   remuda top                                refresh every second until you press Ctrl-C
   remuda top --host h1
+  remuda top --clients                      the heaviest and the blocked clients of published ports
   remuda top --once -o json | jq '.[] | select(.drops_per_second > 0) | .host'
   remuda top -o json | jq -c '.'            print one array per second
   remuda top --local                        query this host's agent directly, without the server
@@ -28,16 +32,28 @@ socket appear only in FLOWS/S. The row without a service shows the host's totals
 
 A second table lists the containers that are failing, are in a canary step, or whose service has `x-remuda.eject` or
 adaptive balancing: their share of the traffic, response time, connect latency and failed connections. `remuda why
-CONTAINER` explains a state such as `slow`. The table comes from the server, so --local omits it.";
+CONTAINER` explains a state such as `slow`. The table comes from the server, so --local omits it.
+
+With --clients, a row shows one IPv4 address or IPv6 /64 at one port, summed over all hosts. NEW/S counts connection
+attempts, and REJECTED those over `client_rate` or the port's limit. For a blocked client, they count packets.";
 
 /// Between two readings.
 const EVERY: Duration = Duration::from_secs(1);
+/// Moves the cursor home and erases everything below it (ECMA-48).
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 
 #[derive(clap::Args)]
 pub struct Args {
     /// Show only this host
     #[arg(long, value_name = "HOST")]
     host: Option<String>,
+    /// Show the heaviest and the blocked clients instead of services
+    #[arg(long, conflicts_with = "host")]
+    clients: bool,
+    /// Number of rows to show with --clients
+    #[arg(short = 'n', long, value_name = "N", requires = "clients", default_value_t = CLIENTS_DEFAULT)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(CLIENTS_MAX)))]
+    limit: u32,
     /// Measure for one second, print the result and exit
     #[arg(long)]
     once: bool,
@@ -50,8 +66,11 @@ pub struct Args {
 pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     let source = Source::of(&args.local, connection)?;
     let query: Vec<(&str, &str)> = args.host.iter().map(|host| ("host", host.as_str())).collect();
-    let mut before = read(&source, &query).await?;
     let is_live = !args.once && args.output.output != Format::Json && std::io::stdout().is_terminal();
+    if args.clients {
+        return watch_clients(&source, &args, is_live).await;
+    }
+    let mut before = read(&source, &query).await?;
     loop {
         let due = Instant::now() + EVERY;
         // Hosts count drops over a second of their own: the readings lie on both sides of it.
@@ -71,14 +90,39 @@ pub async fn run(args: Args, connection: &ConnectionArgs) -> Outcome {
     }
 }
 
+async fn watch_clients(source: &Source, args: &Args, is_live: bool) -> Outcome {
+    let limit = args.limit;
+    loop {
+        let (clients, unreachable) = match source {
+            Source::Server(client) => {
+                let response = client.look_up_query(&["clients"], &[("limit", &limit.to_string())]).await;
+                let all: Clients = response.map_err(Refusal::into_failure)?;
+                (all.clients, all.unreachable)
+            }
+            Source::Agent(_) => (source.rows(&Question::Clients { limit }, "clients", &[]).await?, Vec::new()),
+        };
+        if is_live {
+            out_raw(CLEAR_SCREEN)?;
+        }
+        match args.output.output {
+            Format::Json if !args.once => out(&line(&clients)?),
+            format => print(&clients, format),
+        }?;
+        unreachable.iter().for_each(|host| errln!("warning: no response from {host}"));
+        if args.once {
+            return Ok(ExitCode::SUCCESS);
+        }
+        tokio::time::sleep(EVERY).await;
+    }
+}
+
 async fn read(source: &Source, query: &[(&str, &str)]) -> Result<Vec<Traffic>, Failure> {
     source.rows(&Question::Traffic { stack: String::new() }, "traffic", query).await
 }
 
 fn show(rates: &[Rate], format: Format, once: bool, is_live: bool) -> Result<(), Failure> {
     if is_live {
-        // Home, and everything below it erased (ECMA-48): the picture is drawn anew in place.
-        out_raw("\x1b[H\x1b[J")?;
+        out_raw(CLEAR_SCREEN)?;
     }
     match format {
         Format::Json if !once => out(&line(&rates)?),

@@ -3,6 +3,7 @@
 mod access_control;
 mod backup;
 mod blob_versions;
+mod blocks;
 mod compose_habits;
 mod escaping;
 mod large;

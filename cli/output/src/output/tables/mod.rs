@@ -1,6 +1,7 @@
 //! Table rows for the API types that one command lists.
 
 pub mod backends;
+pub mod blocks;
 pub mod dns;
 pub mod drops;
 pub mod flows;
