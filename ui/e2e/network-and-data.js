@@ -226,7 +226,13 @@ await withPage(loginUrl, async (page, errors) => {
     await button("Revoke a session of ann").waitFor({ state: "detached" });
 
     const pages = {
-      Network: { Networks: "shared", Policy: "81/tcp", Ingress: "serving", Encryption: "Key epoch" },
+      Network: {
+        Networks: "shared",
+        Policy: "81/tcp",
+        Ingress: "serving",
+        Clients: "No blocks",
+        Encryption: "Key epoch",
+      },
       Data: { Secrets: "token", Configs: "older version", Backups: "succeeded" },
       Administration: { Hooks: "scale to 1" },
     };

@@ -17,6 +17,7 @@ const ROLE_RIGHTS: Record<Role, string> = {
   restricted: "also deploy and open shells",
   member: "also manage hosts, as root",
   owner: "also manage members and keys",
+  blocker: "only manage blocked clients",
 };
 
 const DAY_S = 86_400;
@@ -25,13 +26,13 @@ const LIFETIMES: Option[] = [
   ["", "No expiry"],
 ];
 
-function RoleSelect({ initial = "read-only" }: { initial?: Role }) {
+function RoleSelect({ initial = "read-only", roles = ROLES }: { initial?: Role; roles?: Role[] }) {
   return (
     <Select
       label="Role"
       name="role"
       defaultValue={initial}
-      options={ROLES.map((role) => [role, `${role}: ${ROLE_RIGHTS[role]}`])}
+      options={roles.map((role) => [role, `${role}: ${ROLE_RIGHTS[role]}`])}
     />
   );
 }
@@ -211,7 +212,7 @@ export function Keys() {
           isOwner && (
             <AddButton title="Create key" run={create}>
               <Input label="Name" name="name" required />
-              <RoleSelect />
+              <RoleSelect roles={[...ROLES, "blocker"]} />
               <Input label="Limit to stacks" name="stacks" hint="Optional. Separate names with commas." />
               <Select label="Lifetime" name="ttl_s" options={LIFETIMES} defaultValue={90 * DAY_S} />
             </AddButton>

@@ -1,5 +1,6 @@
 import { useCan } from "../../api/session";
 import { Page, Sections } from "../../components/Page";
+import { Clients } from "./Clients";
 import { Doctor } from "./Doctor";
 import { Encryption } from "./Encryption";
 import { Ingress } from "./Ingress";
@@ -11,6 +12,7 @@ const ALL = [
   ...FOR_ANY_STACK,
   { label: "Policy", segment: "policy", content: <Policy /> },
   { label: "Ingress", segment: "ingress", content: <Ingress /> },
+  { label: "Clients", segment: "clients", content: <Clients /> },
   { label: "Encryption", segment: "encryption", content: <Encryption /> },
   { label: "Doctor", segment: "doctor", content: <Doctor /> },
 ];
