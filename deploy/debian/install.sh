@@ -11,6 +11,7 @@ gzip -9 --no-name "$share"/man/man1/*.1
 install -D -m 644 completions/remuda.bash "$share/bash-completion/completions/remuda"
 install -D -m 644 -t "$share/zsh/vendor-completions" completions/_remuda
 install -D -m 644 -t "$share/fish/vendor_completions.d" completions/remuda.fish
+install -D -m 644 -t "$share/remuda/fail2ban" fail2ban/remuda.conf
 install -D -m 644 -t "$doc" ./*.md
 install -D -m 644 -t "$doc/deploy/monitoring" monitoring/*
 cp -r --no-preserve=mode docs "$doc/"

@@ -28,6 +28,7 @@ install -D -m 644 -t "$root/share/man/man1" payload/man1/*.1
 install -D -m 644 payload/completions/remuda.bash "$root/share/bash-completion/completions/remuda"
 install -D -m 644 -t "$root/share/zsh/site-functions" payload/completions/_remuda
 install -D -m 644 -t "$root/share/fish/vendor_completions.d" payload/completions/remuda.fish
+install -D -m 644 -t "$root/share/remuda/fail2ban" payload/fail2ban/remuda.conf
 install -D -m 644 -t "$root/share/licenses/remuda" payload/LICENSE-*
 install -D -m 644 -t "$root/share/doc/remuda" payload/*.md
 install -D -m 644 -t "$root/share/doc/remuda/deploy/monitoring" payload/monitoring/*
@@ -40,6 +41,7 @@ cp -r payload/docs "$root/share/doc/remuda/"
 /usr/share/bash-completion/completions/remuda
 /usr/share/zsh/site-functions/_remuda
 /usr/share/fish/vendor_completions.d/remuda.fish
+/usr/share/remuda
 %license /usr/share/licenses/remuda
 %doc /usr/share/doc/remuda
 

@@ -119,13 +119,14 @@ struct NoServices {
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 const POLICY_TEXT: &str = "#!/bin/sh\n# written by cargo xtask while it installs packages; safe to remove\nexit 101\n";
 /// Packages of ours that bring services of their own.
-const SERVICES: [(&str, &[&str]); 9] = [
+const SERVICES: [(&str, &[&str]); 10] = [
     ("nginx-light", &["nginx"]),
     ("haproxy", &["haproxy"]),
     ("redis-server", &["redis-server"]),
     ("docker.io", &["docker.socket", "docker", "containerd"]),
     ("unbound", &["unbound", "unbound-resolvconf"]),
     ("knot", &["knot"]),
+    ("fail2ban", &["fail2ban"]),
     ("openssh-server", &["ssh"]),
     ("rsync", &["rsync"]),
     ("samba", &["smbd", "nmbd", "samba-ad-dc"]),

@@ -229,6 +229,7 @@ fn test_packages() -> Vec<Package> {
         Package::new("prometheus", "prometheus", "Docker API tests: service discovery"),
         Package::new("python3-docker", "/usr/lib/python3/dist-packages/docker", "Docker API tests: the Python SDK"),
         Package::new("bird2", "bird", "floating address tests: announcing over BGP"),
+        Package::new("fail2ban", "fail2ban-server", "block tests: the shipped action"),
         Package::new("chromium", "chromium", "web UI tests: the browser"),
         Package::new("systemd", "systemd-analyze", "checking the unit files"),
         Package::new("faketime", "faketime", "fault tests: another time of day for one process"),

@@ -2,6 +2,7 @@
 
 mod adaptive;
 mod autoscaling_tests;
+mod blocks;
 mod catalog_tests;
 mod cni_plugin;
 mod diagnosis;

@@ -80,6 +80,7 @@ mod tests {
             "umask 077; chmod g+s .; mkdir payload; cd payload; mkdir -p man1 completions docs/guides monitoring systemd
             printf GLIBC_2.34 >remuda
             touch man1/remuda.1 completions/remuda.bash completions/_remuda completions/remuda.fish README.md LICENSE-MIT
+            mkdir fail2ban; touch fail2ban/remuda.conf
             touch docs/guides/a.md monitoring/alerts.yml systemd/remuda-server.service systemd/remuda-agent.service",
         );
         write(&dir.path().join("payload"), Arch::Arm64, Compression::Small, &dir.path().join("a.deb")).unwrap();
@@ -93,6 +94,7 @@ mod tests {
         }
         let others = ["man1/remuda.1.gz", "remuda/copyright", "remuda/docs/guides/a.md", "system/remuda-agent.service"];
         assert!(programs.iter().chain(&others).all(|path| listing.contains(path)), "{listing}");
+        assert!(listing.contains("./usr/share/remuda/fail2ban/remuda.conf"), "{listing}");
         let fields = shell("dpkg-deb --field a.deb Architecture Depends");
         assert!(fields.starts_with("Architecture: arm64\nDepends: libc6 (>= 2.34),"), "{fields}");
     }

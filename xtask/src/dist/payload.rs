@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Copied from the checkout as they are.
-const COPIED: [&str; 9] = [
+const COPIED: [&str; 10] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
@@ -17,6 +17,7 @@ const COPIED: [&str; 9] = [
     "docs",
     "deploy/systemd",
     "deploy/monitoring",
+    "deploy/fail2ban",
 ];
 
 pub enum Compression {

@@ -23,7 +23,7 @@ fn run(command: &mut Command) {
     assert!(status.success(), "{program:?} failed: {status}");
 }
 
-fn browse(script: &str, login_url: &str, argument: &str) {
+pub(crate) fn browse(script: &str, login_url: &str, argument: &str) {
     run(Command::new("node").arg(scripts().join(script)).args([login_url.trim(), argument.trim()]));
 }
 
