@@ -5,6 +5,7 @@ pub mod groups;
 #[cfg_attr(not(feature = "host"), path = "arguments/client_only.rs")]
 mod local;
 pub mod overview;
+pub mod packets;
 #[cfg(all(test, feature = "host"))]
 mod reference;
 #[cfg(all(test, feature = "host"))]
@@ -19,7 +20,7 @@ use crate::command::deploy::{down, export, rebalance, rollout, run, scale, start
 use crate::command::fleet::{env, host, key, resync, token};
 use crate::command::image;
 use crate::command::ingress::{cert, routes, switch};
-use crate::command::network::{address, block, dns, drops, flows, named, policy, top, trace};
+use crate::command::network::{address, block, named, policy};
 use crate::command::observe::{events, exec, inspect, logs, port_forward, ps, services, why};
 use crate::command::storage::{config, registry, secret, volume};
 use crate::command::tool::{completion, context, man, version};
@@ -361,21 +362,8 @@ The exit code is that of the command.")]
   remuda wait shop/web --for running --timeout 2m
   remuda wait shop --for gone")]
     Wait(wait::Args),
-    /// Resolve a DNS name as a container would
-    #[command(after_help = dns::EXAMPLES)]
-    Dns(dns::Args),
-    /// Trace a packet's path through the fleet, or a URL through the ingress
-    #[command(after_help = trace::EXAMPLES)]
-    Trace(trace::Args),
-    /// List or follow tracked connections
-    #[command(after_help = flows::EXAMPLES)]
-    Flows(flows::Args),
-    /// Show dropped packets and the reasons
-    #[command(after_help = drops::EXAMPLES)]
-    Drops(drops::Args),
-    /// Show traffic rates by service and host, or the heaviest clients
-    #[command(after_help = top::EXAMPLES)]
-    Top(top::Args),
+    #[command(flatten)]
+    Packets(packets::Command),
     /// Validate and print a Compose file, or manage configs
     #[command(after_help = "Examples:
   remuda config -f compose.yaml

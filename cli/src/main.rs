@@ -162,11 +162,7 @@ async fn answer(command: Command, connection: &ConnectionArgs) -> Outcome {
         Command::Stats(args) => command::observe::stats::run(args, &client()?).await,
         Command::Events(args) => command::observe::events::run(args, &client()?).await,
         Command::Wait(args) => command::deploy::wait::run(args, &client()?).await,
-        Command::Dns(args) => command::network::dns::run(args, connection).await,
-        Command::Trace(args) => command::network::trace::run(args, connection).await,
-        Command::Flows(args) => command::network::flows::run(args, connection).await,
-        Command::Drops(args) => command::network::drops::run(args, connection).await,
-        Command::Top(args) => command::network::top::run(args, connection).await,
+        Command::Packets(command) => command.run(connection).await,
         Command::Local(_) | Command::Completion(_) | Command::Config(_) | Command::Context(_) | Command::Man(_) => {
             Err(Failure::new("internal error: this command does not use the server"))
         }
