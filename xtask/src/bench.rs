@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: measures Remuda and its alternatives in the same run.
 
 mod balance;
+mod block;
 mod conn;
 mod connect;
 mod cpu;
@@ -37,7 +38,7 @@ use crate::{cargo, setup};
 type Bench = fn() -> Result<()>;
 
 /// Every bench, in the order they run when none is named.
-const ALL: [(&str, Bench); 22] = [
+const ALL: [(&str, Bench); 23] = [
     ("lb", lb::run),
     ("overlay", overlay::run),
     ("encryption", overlay::encryption::run),
@@ -48,6 +49,7 @@ const ALL: [(&str, Bench); 22] = [
     ("conn", conn::run),
     ("published", conn::published::run),
     ("balance", balance::run),
+    ("block", block::run),
     ("http", http::run),
     ("dns", dns::run),
     ("freshness", freshness::run),
@@ -70,7 +72,7 @@ const NO_FLEET: [&str; 4] = ["lb", "http", "rings", "schedule"];
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask bench\n  cargo xtask bench overlay vip")]
 pub struct Args {
-    /// Benchmarks to run: lb, overlay, encryption, policy, requests, egress, vip, conn, published, balance, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
+    /// Benchmarks to run: lb, overlay, encryption, policy, requests, egress, vip, conn, published, balance, block, http, dns, freshness, rings, schedule, scale, updates, disruption, faults, docker, volumes, kubernetes (default: all)
     names: Vec<String>,
     /// Use the existing binaries of this profile. The dev profile is enough for benchmarks that measure only the kernel
     /// programs, with an external load generator: lb, overlay, requests and published

@@ -4,6 +4,7 @@
 //! The tables are a large service's: 100 backends on 100 other hosts, a ring of 65,488 slots, so that with many flows
 //! ring, backends and next hops are read all over. What was found on the way to the bound is in docs/internals/packet-path.md.
 
+pub(super) mod blocks;
 mod released;
 pub mod tables;
 mod tc;
@@ -212,7 +213,7 @@ fn load(object: &str) -> Result<Ebpf> {
     Ebpf::load_file(cargo::at(object)).with_context(|| format!("loading {object}"))
 }
 
-fn pin_to_one_cpu() -> Result<()> {
+pub(super) fn pin_to_one_cpu() -> Result<()> {
     let mut cpus = nix::sched::CpuSet::new();
     cpus.set(CPU)?;
     nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &cpus).context("pinning to one CPU")

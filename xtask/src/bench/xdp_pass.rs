@@ -3,8 +3,9 @@
 use anyhow::{Result, bail};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
-/// `r0 = XDP_PASS; exit`, as `struct bpf_insn` (code, registers, offset, immediate).
-const PROGRAM: [u64; 2] = [0x0000_0002_0000_00b7, 0x0000_0000_0000_0095];
+pub const XDP_DROP: u32 = 1;
+pub const XDP_PASS: u32 = 2;
+pub const XDP_TX: u32 = 3;
 const BPF_PROG_LOAD: libc::c_long = 5;
 const BPF_LINK_CREATE: libc::c_long = 28;
 const BPF_PROG_TYPE_XDP: u32 = 6;
@@ -35,10 +36,17 @@ struct LinkCreate {
 
 /// Attaches to `ifindex` of the network namespace this thread is in.
 pub fn attach(ifindex: u32) -> Result<Attached> {
+    attach_returning(ifindex, XDP_PASS)
+}
+
+/// The same with another verdict for every frame.
+pub fn attach_returning(ifindex: u32, verdict: u32) -> Result<Attached> {
+    // `r0 = verdict; exit`, as `struct bpf_insn` (code, registers, offset, immediate).
+    let instructions = [u64::from(verdict) << 32 | 0xb7, 0x95];
     let load = ProgLoad {
         prog_type: BPF_PROG_TYPE_XDP,
-        insn_cnt: PROGRAM.len() as u32,
-        insns: PROGRAM.as_ptr() as u64,
+        insn_cnt: instructions.len() as u32,
+        insns: instructions.as_ptr() as u64,
         license: c"GPL".as_ptr() as u64,
         rest: [0; 16],
     };

@@ -47,7 +47,7 @@ const OWN: [u8; 4] = [192, 168, 77, 1];
 const EXTERNAL: [u8; 4] = [203, 0, 113, 80];
 const CONTAINER: [u8; 4] = [10, 42, 200, 1];
 const TARGET_PORT: u16 = 80;
-const CLIENT: [u8; 4] = [20, 1, 0, 0];
+pub const CLIENT: [u8; 4] = [20, 1, 0, 0];
 const OWN6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 1).octets();
 const CLIENT6: [u8; 16] = Ipv6Addr::new(0x2001, 0xdb8, 0x20, 0, 0, 0, 0, 0).octets();
 const FRONTEND_ID: u32 = 1;
@@ -222,7 +222,7 @@ pub fn write_bare(ebpf: &mut Ebpf) -> Result<()> {
     array(ebpf, "BARE_RING", (0..65_537).map(|slot| (slot, 1 + slot % BACKENDS)))
 }
 
-fn host() -> Host {
+pub fn host() -> Host {
     let pool = |net| Pool { net_be: ip_be(net), mask_be: ip_be([255, 255, 0, 0]) };
     let mut pools = [Pool::default(); POOLS];
     pools[..2].copy_from_slice(&[pool([10, 42, 0, 0]), pool([10, 43, 0, 0])]);
@@ -282,7 +282,7 @@ fn next_hop(node_id: u16, is_other: bool) -> NextHop {
     }
 }
 
-fn array<V: Pod>(ebpf: &mut Ebpf, name: &str, values: impl IntoIterator<Item = (u32, V)>) -> Result<()> {
+pub fn array<V: Pod>(ebpf: &mut Ebpf, name: &str, values: impl IntoIterator<Item = (u32, V)>) -> Result<()> {
     let mut map: Array<_, V> = ebpf.map_mut(name).with_context(|| format!("map {name}"))?.try_into()?;
     values.into_iter().try_for_each(|(at, value)| map.set(at, value, 0)).with_context(|| format!("filling map {name}"))
 }
