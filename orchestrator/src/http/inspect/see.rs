@@ -301,11 +301,7 @@ async fn next(session: &mut Session) -> Result<Option<Vec<u8>>, NoAnswer> {
     }
 }
 
-pub(crate) async fn ask_all<T: DeserializeOwned>(
-    fleet: &Fleet,
-    hosts: Hosts,
-    question: &Question,
-) -> Answers<T> {
+pub(crate) async fn ask_all<T: DeserializeOwned>(fleet: &Fleet, hosts: Hosts, question: &Question) -> Answers<T> {
     let asked = hosts.into_iter().map(|(id, name)| async move { (name, ask::<T>(fleet, id, question).await) });
     let mut answers = Answers { rows: Vec::new(), unanswered: Vec::new() };
     for (name, answered) in join_all(asked).await {
