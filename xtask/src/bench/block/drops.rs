@@ -31,6 +31,8 @@ const NAMES: [&str; 3] =
     ["dropped packet, remuda in XDP", "dropped packet, remuda in tc", "dropped packet, nftables set"];
 
 pub(super) fn measure(lab: &Lab, report: &mut Report, blocked: &[Ipv4Addr]) -> Result<()> {
+    // A timer's packet would move the reception to another CPU, where it can fall behind.
+    netns::inside(PEER, || std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1"))??;
     let mac = MAC.map(|byte| format!("{byte:02x}")).join(":");
     for link in LINKS {
         let far = format!("{link}-far");
@@ -38,6 +40,8 @@ pub(super) fn measure(lab: &Lab, report: &mut Report, blocked: &[Ipv4Addr]) -> R
             "-n", PEER, "link", "add", "name", link, "address", &mac, "up", "type", "veth", "peer", "name", &far,
         ])?;
         netns::ip(&["-n", PEER, "link", "set", "dev", &far, "up"])?;
+        // Reading a link completes its change of state.
+        netns::output(PEER, &["ip", "link", "show", "dev", link])?;
     }
     let elements = blocked.iter().map(ToString::to_string).collect::<Vec<_>>().join(",\n");
     let set = format!("set blocked {{ type ipv4_addr; flags interval; elements = {{ {elements} }}; }}");

@@ -54,10 +54,12 @@ pub(super) fn measure(lab: &Lab, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-fn note(report: &mut Report, name: &str, [heavy, light]: [u32; 2]) {
+fn note(report: &mut Report, name: &str, ([heavy, light], took): ([u32; 2], Duration)) {
     let percent = f64::from(light) / f64::from(LIGHT * SECONDS) * 100.0;
     report.sample(&format!("overloaded port, {name}: others' connections that succeed"), "%", percent);
-    let per_s = f64::from(heavy + light) / f64::from(SECONDS);
+    let per_s = f64::from(heavy + light) / took.as_secs_f64();
+    let offered = f64::from(HEAVY * SECONDS) / took.as_secs_f64();
+    report.sample(&format!("overloaded port, {name}: attempts of the heavy client"), "1/s", offered);
     report.sample(&format!("overloaded port, {name}: connections admitted"), "1/s", per_s);
 }
 
@@ -65,8 +67,8 @@ fn address(nth: u32) -> Ipv4Addr {
     Ipv4Addr::from_bits(FIRST_CLIENT.to_bits() + nth)
 }
 
-/// Connects at fixed rates, and returns how many connections of the heavy client and of the others succeeded.
-fn offer(listener: &TcpListener, to: Ipv4Addr) -> Result<[u32; 2]> {
+/// Connects at fixed rates, and returns how many connections of the heavy client and of the others succeeded, and in what time.
+fn offer(listener: &TcpListener, to: Ipv4Addr) -> Result<([u32; 2], Duration)> {
     // The budget is per core, and the lab's packets are received on the core that sends them.
     crate::bench::lb::pin_to_one_cpu()?;
     listener.set_nonblocking(true)?;
@@ -87,9 +89,10 @@ fn offer(listener: &TcpListener, to: Ipv4Addr) -> Result<[u32; 2]> {
         accepted.extend(std::iter::from_fn(|| listener.accept().ok()));
         accepted.drain(..accepted.len().saturating_sub(BUDGET as usize / 2));
     }
+    let took = began.elapsed();
     std::thread::sleep(PATIENCE);
     pending.into_iter().for_each(settle);
-    Ok(opened)
+    Ok((opened, took))
 }
 
 /// Sends the SYN. The socket is reset when it is dropped, so that no port stays in use.
