@@ -15,7 +15,7 @@ pub const PAGE: &str = "docs/reference/differences-from-docker.md";
 const UNTESTED: [&str; 5] = [
     "Fixed addresses",
     "IPv6 clients of a published port",
-    "Connected UDP socket of a host process",
+    "Connected UDP socket to a service with host networking on another host",
     "Link-local addresses",
     "`STACK_SERVICE` from another stack",
 ];
