@@ -159,7 +159,7 @@ pub fn write(ebpf: &mut Ebpf, features: &[Feature]) -> Result<()> {
     for proto in [PROTO_TCP, PROTO_UDP] {
         let word = published_word(proto, PORT).context("TCP and UDP have ports")?;
         array(ebpf, map::PUBLISHED, [(word, published_bit(PORT))])?;
-        hash(ebpf, map::FRONTENDS4, Raw(FrontendKey::published(VNI, PORT.to_be(), proto)), Raw(frontend))?;
+        put_frontend(ebpf, FrontendKey::published(VNI, PORT.to_be(), proto), frontend)?;
         let index = port_index(proto, PORT).context("TCP and UDP have ports")?;
         array(ebpf, map::PORT_RINGS, [(index, Raw(PortRing::of(&frontend)))])?;
     }
@@ -280,6 +280,14 @@ fn next_hop(node_id: u16, is_other: bool) -> NextHop {
         node_id,
         flags,
     }
+}
+
+/// The map of release ab5e4d23 takes only the fields before `client_rate`.
+fn put_frontend(ebpf: &mut Ebpf, key: FrontendKey, frontend: Frontend) -> Result<()> {
+    const RELEASED_BYTES: usize = std::mem::offset_of!(Frontend, client_rate);
+    // SAFETY: a frontend has no padding, and is larger than the array.
+    let released: [u8; RELEASED_BYTES] = unsafe { std::mem::transmute_copy(&frontend) };
+    hash(ebpf, map::FRONTENDS4, Raw(key), Raw(frontend)).or_else(|_| hash(ebpf, map::FRONTENDS4, Raw(key), released))
 }
 
 pub fn array<V: Pod>(ebpf: &mut Ebpf, name: &str, values: impl IntoIterator<Item = (u32, V)>) -> Result<()> {
