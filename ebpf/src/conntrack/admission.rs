@@ -33,7 +33,7 @@ pub(crate) fn exceeds_budget<W: Width, T: Tables>(t: &T, host: &Host, client_be:
     cost_ns != 0 && !t.admits_fairly(source_key::<W>(client_be, frontend_id, KIND_BUDGET), cost_ns)
 }
 
-/// A flow from outside begins at a backend of this host, whoever its client is.
+/// Applies the budget of a frontend to a new flow from outside, without fair admission.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn from_outside<T: Tables>(t: &T, host: &Host, frontend_id: u32) -> Result<(), DropReason> {
     let cost_ns = host.frontend_flow_cost_ns;

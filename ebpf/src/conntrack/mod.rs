@@ -55,7 +55,7 @@ pub struct Served<W: Width> {
     pub is_flood: bool,
     /// A new connection for whose client port there is no place ([`crate::conntrack::place`]): likewise.
     pub is_placeless: bool,
-    /// A new UDP flow beyond the frontend's `client_rate`: likewise.
+    /// A new UDP flow exceeds the frontend's `client_rate`. It gets no entry and no backend.
     pub is_over_rate: bool,
 }
 impl<W: Width> Served<W> {
