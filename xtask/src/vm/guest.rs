@@ -101,7 +101,8 @@ fn script(programs: &Programs, tests: Tests) -> String {
     };
     format!(
         "cd {}; export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root RUST_BACKTRACE=0 REMUDA_PACKETS=3000 \
-         REMUDA_IN_GUEST=1; echo {MARK}kernel $(uname -r); {commands}",
+         REMUDA_IN_GUEST=1; echo 1 >/sys/devices/system/cpu/cpu1/online || exit; \
+         echo {MARK}kernel $(uname -r); {commands}",
         cargo::at("").display(),
     )
 }
@@ -131,7 +132,8 @@ pub fn run(
     qemu.args(["-machine", "q35,accel=tcg", "-cpu", CPU])
         .args(["-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"]);
     // With fixed addresses, QEMU translates the code of a program once, and not for each process.
-    boot(qemu, kernel, "console=ttyS0 random.trust_cpu=on init_on_alloc=0 norandmaps", &archive, say)
+    // The script starts the second CPU: a booting kernel patches much of its code, and QEMU can run a stale `int3` there.
+    boot(qemu, kernel, "console=ttyS0 random.trust_cpu=on init_on_alloc=0 norandmaps maxcpus=1", &archive, say)
 }
 
 /// Starts `qemu`, which already names the machine, and reads its console until the guest is off.
