@@ -144,7 +144,7 @@ pub trait Evictable: Entry {
     fn owner(&self, key: &Self::Key) -> u32;
     fn worth(&self, key: &Self::Key, related: &mut Key<Self::Width>, now: u32) -> Worth;
     /// Deletes what must not outlive the entry.
-    fn release(&self, key: &Self::Key, related: &mut Key<Self::Width>);
+    fn release(&self, key: &Self::Key, related: &mut Key<Self::Width>, successor: Option<&Self>);
 }
 
 #[inline(always)]
@@ -206,7 +206,7 @@ fn step<E: Evictable>() -> i32 {
     {
         // SAFETY: as in `update`.
         let stored = unsafe { &mut *stored };
-        stored.release(narrow(&mut s.key), narrow(&mut s.related));
+        stored.release(narrow(&mut s.key), narrow(&mut s.related), Some(narrow(&mut s.value)));
         copy(stored, narrow(&mut s.value));
         return INSERTED;
     }
@@ -240,7 +240,7 @@ fn step<E: Evictable>() -> i32 {
         return AGAIN;
     }
     if let Some(entry) = occupant {
-        entry.release(slot, narrow(&mut s.related));
+        entry.release(slot, narrow(&mut s.related), None);
         let _ = E::map().remove(&*slot);
     }
     s.last_slots[E::TABLE as usize] = s.slot;
@@ -294,12 +294,22 @@ fn open_slot<E: Evictable>(s: &mut Insertion) -> Option<&'static mut E::Key> {
     unsafe { (*chunk).get_mut((s.slot % CHUNK_SLOTS) as usize) }.map(narrow)
 }
 
-/// Deletes the index entry of a conntrack entry, unless the client's tuple now leads to another one.
+/// Deletes the index entry of a conntrack entry, unless the client's tuple now leads to another one or to its `successor`.
 #[inline(always)]
-fn release_index<W: Width>(entry: &Conntrack<W::Addr>, key: &Key<W>, original: &mut Key<W>)
-where
+fn release_index<W: Width>(
+    entry: &Conntrack<W::Addr>,
+    key: &Key<W>,
+    original: &mut Key<W>,
+    successor: Option<&Conntrack<W::Addr>>,
+) where
     Original<W::Addr>: Entry<Width = W, Key = Key<W>>,
 {
+    if let Some(new) = successor
+        && (new.client_port_be == entry.client_port_be) & (new.dialled_port_be == entry.dialled_port_be)
+        && new.dialled_ip_be == entry.dialled_ip_be
+    {
+        return;
+    }
     (original.src_port_be, original.dst_port_be) = (entry.client_port_be, entry.dialled_port_be);
     (original.vni, original.proto, original.direction, original.pad) = (key.vni, key.proto, KEY_ORIGINAL, 0);
     copy(&mut original.src_be, &key.dst_be);
@@ -381,8 +391,8 @@ macro_rules! table {
                 $worth(self, key, related, now)
             }
             #[inline(always)]
-            fn release(&self, key: &$key, related: &mut Key<$width>) {
-                $release(self, key, related)
+            fn release(&self, key: &$key, related: &mut Key<$width>, successor: Option<&Self>) {
+                $release(self, key, related, successor)
             }
         }
     };
@@ -417,7 +427,7 @@ fn worth_of_policy_flow<W, A>(entry: &Allowed<W>, key: &PolicyFlowKey<A>, _: &mu
 
 /// For a table in which each entry has its own slot.
 #[inline(always)]
-fn release_nothing<E, K, A>(_: &E, _: &K, _: &mut FlowKey<A>) {}
+fn release_nothing<E, K, A>(_: &E, _: &K, _: &mut FlowKey<A>, _: Option<&E>) {}
 
 table! { Key<V4> => Original, V4, ORIGINALS4 }
 table! { Key<V6> => Original<Ip6>, V6, ORIGINALS6 }

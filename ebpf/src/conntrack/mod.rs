@@ -414,27 +414,21 @@ pub(crate) fn refresh<W: Width, T: TablesOf<W>>(
         || flags != entry.flags
         || now != entry.last_seen_tick;
     if is_news {
-        // The client's port is used again.
-        let is_new = state != entry.state && state == FlowState::New as u8;
         // Who acknowledged the SYN-ACK has confirmed the flow; another look at an old one has not.
-        let is_begun = is_new || (state != entry.state && state == FlowState::Established as u8);
-        if is_new {
-            t.flow_began(client.traffic);
-        } else if state::waits_in_vain(entry, client.segment, now) {
+        let is_begun = state != entry.state && state == FlowState::Established as u8;
+        if state::waits_in_vain(entry, client.segment, now) {
             t.flow_failed(client.traffic, Failure::Unanswered);
             outcome::note::<W, T>(t, key, Outcome::Unanswered);
         }
         // Another backend can have taken the index only after a change of the ring, or for an earlier connection.
         let has_moved = is_begun & (entry.generation != host.ring_generation);
-        let needs_index = is_new | has_moved | (now != entry.last_seen_tick);
+        let needs_index = has_moved | (now != entry.last_seen_tick);
         let entry = Conntrack {
             state,
             flags,
             ingress_node_id: ingress.node_id,
             ingress_underlay_ip_be: ingress.underlay_ip_be,
             generation: if is_begun { host.ring_generation } else { entry.generation },
-            syn_ack: if is_new { 0 } else { entry.syn_ack },
-            created_tick: if is_new { now } else { entry.created_tick },
             last_seen_tick: now,
             ..*entry
         };

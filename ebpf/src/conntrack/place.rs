@@ -48,6 +48,10 @@ pub fn place_of<W: Width, T: TablesOf<W>>(
                 free = free.or(Some(key.dst_port_be));
             }
             Some(entry) if is_same(&entry, flow) => {
+                // A new connection must be admitted, also if it takes over the entry of the previous one.
+                if state::reopens(&entry, flow.ip.proto, client.segment) {
+                    return Place { port_be: key.dst_port_be, is_known: false, is_free: true };
+                }
                 let is_known = !client.has_others || proves(&entry, host, flow, to, client, now);
                 if is_known {
                     refresh::<W, T>(t, host, &key, &entry, client, now);

@@ -35,6 +35,12 @@ pub fn after_original<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment
     }
 }
 
+/// Whether the client's segment begins another connection with the tuple of this entry.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn reopens<A: Copy>(entry: &Conntrack<A>, proto: u8, segment: Segment) -> bool {
+    !is(entry.state, New) && is(after_original(entry, proto, segment), New)
+}
+
 /// The backend spoke. Its SYN-ACK establishes nothing: it may be lost, and another backend's arrive. One with another
 /// number begins a new connection; the same one again, after the client has answered, is late.
 #[cfg_attr(target_arch = "bpf", inline(always))]

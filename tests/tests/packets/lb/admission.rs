@@ -44,6 +44,21 @@ fn a_flooded_frontend_begins_no_flow_keeps_those_it_has_and_harms_no_other() {
     d.arrives(udp(OUTSIDE, 50_001, H1, AT_C1).bytes()).dropped(DropReason::FrontendFlooded);
 }
 
+#[test]
+fn a_connection_that_reuses_the_ports_of_a_closed_one_counts_against_the_budget() {
+    let mut d = Datapath::load();
+    stay_on_this_cpu();
+    d.change(|m| m.host.frontend_flow_cost_ns = DEAR_NS);
+    let segment = |flags| tcp(OUTSIDE, 50_000, H1, AT_C1).flags(flags).bytes();
+    // A SYN, its retransmission, and a reset.
+    for flags in [0x02, 0x02, 0x04] {
+        d.arrives(segment(flags)).verdict(REDIRECTED);
+    }
+    d.arrives(segment(0x02)).dropped(DropReason::FrontendFlooded);
+    d.change(|m| m.host.frontend_flow_cost_ns = 0);
+    d.arrives(segment(0x02)).verdict(REDIRECTED);
+}
+
 /// Repeats `attempt` in the kernel until it is dropped, which a slow machine only delays. Returns the number of admitted ones.
 fn exhaust(d: &mut Datapath, reason: DropReason, attempt: impl Fn(u16) -> Vec<u8>) -> u16 {
     (0..10_000).find(|n| is_dropped(d, &attempt(50_000 + n), reason)).expect("the limit applies")
