@@ -28,14 +28,16 @@ pub fn is_set(bit: u32) -> bool {
     BLOCK_FILTER.get(bit / 64).is_some_and(|word| word >> (bit % 64) & 1 != 0)
 }
 
-#[inline(always)]
-pub fn hits4(ip_be: u32) -> bool {
-    count(find(
+/// Returns 1 if a block covers the client. VERIFIER: a global function, so its paths do not multiply the caller's.
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub extern "C" fn hits_block(ip_be: u32) -> u32 {
+    u32::from(count(find(
         32,
         Maps.cached_tick(),
         #[inline(always)]
         |len| BLOCKS4.get(&Key::new(len, Padded::new(ip_be))),
-    ))
+    )))
 }
 
 #[inline(always)]

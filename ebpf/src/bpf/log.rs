@@ -11,7 +11,11 @@ use crate::bpf::{
 };
 use aya_ebpf::{
     Global,
-    bindings::{__sk_buff, xdp_md},
+    bindings::{
+        __sk_buff,
+        xdp_action::{XDP_DROP, XDP_PASS},
+        xdp_md,
+    },
     btf_maps::{PerCpuArray, ProgramArray},
     helpers::generated::{bpf_map_lookup_elem, bpf_skb_load_bytes, bpf_xdp_load_bytes},
     macros::btf_map,
@@ -194,8 +198,6 @@ pub fn write_tc(c: &TcContext) -> i32 {
 /// The logging program for XDP.
 #[inline(always)]
 pub fn write_xdp(c: &XdpContext) -> u32 {
-    const XDP_DROP: u32 = 1;
-    const XDP_PASS: u32 = 2;
     let Some(d) = decision() else { return XDP_PASS };
     let md: *mut xdp_md = c.ctx;
     (d.hook, d.action, d.reason) = (Hook::UplinkXdp as u32, Action::Forward as u32, 0);

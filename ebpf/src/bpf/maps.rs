@@ -227,7 +227,7 @@ impl Addresses<V4> for Maps {
     }
     #[inline(always)]
     fn is_blocked(&self, client_ip_be: u32) -> bool {
-        blocks::hits4(client_ip_be)
+        blocks::hits_block(client_ip_be) != 0
     }
 }
 impl Tables for Maps {
@@ -387,8 +387,7 @@ impl Tables for Maps {
     }
     #[inline(always)]
     fn is_within_rate(&self, key: SourceKey, rate: u32) -> bool {
-        // SAFETY: no arguments.
-        source_set(key).is_none_or(|set| set.is_within_rate(key, unsafe { bpf_ktime_get_boot_ns() }, rate))
+        takes_from_rate(key.client_be, key.frontend_id, key.kind, rate) != 0
     }
     #[inline(always)]
     fn count_blocked(&self, key: SourceKey) {
@@ -443,6 +442,15 @@ impl Tables for Maps {
 fn source_set(key: SourceKey) -> Option<&'static mut SourceSet> {
     // SAFETY: an element of an array that outlives the program. Other CPUs write it too, and every bit pattern is valid.
     SOURCES.get_ptr_mut(key.set_index(HOST.get(0)?.hash_seed)).map(|set| unsafe { &mut *set })
+}
+
+/// [`Tables::is_within_rate`] as 0 or 1. VERIFIER: a global function, so its paths do not multiply the caller's.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn takes_from_rate(client_be: u64, frontend_id: u32, kind: u32, rate: u32) -> u32 {
+    let key = SourceKey::new(client_be, frontend_id, kind);
+    // SAFETY: no arguments.
+    u32::from(source_set(key).is_none_or(|set| set.is_within_rate(key, unsafe { bpf_ktime_get_boot_ns() }, rate)))
 }
 
 /// For the socket hooks, which have no packet.

@@ -101,7 +101,8 @@ impl SourceSet {
         let is_first = a.key == key || (b.key != key && a.count_at(tick) <= b.count_at(tick));
         let source = if is_first { a } else { b };
         if source.key != key {
-            (source.key, source.due_ns, source.rejected, source.count) = (key, 0, 0, 0);
+            // VERIFIER: any past time will do. With 0, LLVM would call `memset`, for which the stack has no room.
+            (source.key, source.due_ns, source.rejected, source.count) = (key, 1, 0, 0);
         }
         (source.count, source.seen_tick) = (source.count_at(tick).saturating_add(1), tick);
         source
