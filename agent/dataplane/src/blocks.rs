@@ -13,7 +13,7 @@ use remuda_abi::block::{self, Block, BlockKey, FILTER_WORDS, HOST_BLOCKS, NEVER,
 use remuda_abi::flow::tick;
 use remuda_abi::names::map;
 use remuda_abi::plain::Plain;
-use remuda_sys::clock::boot_ns;
+use remuda_sys::clock::{boot_ns, now_ms};
 
 use crate::Kernel;
 use crate::bpf::batch;
@@ -46,7 +46,7 @@ impl Kernel {
             None => rebuild(&self.maps)?,
         };
         // The entries that precede an error must apply too.
-        set_flag(&mut self.maps, true)?;
+        self.maps.set_flag_early(HOST_BLOCKS, true)?;
         let filter = Mapped::open(self.maps.block_filter.map().fd(), FILTER_WORDS)?;
         for (network, expires_ms) in changes {
             let (prefix_len, until_tick) = (u32::from(network.prefix()), expires_ms.map(until_tick));
@@ -66,7 +66,7 @@ impl Kernel {
         if usage.stale_bits > STALE_BITS_MAX.max(usage.networks) {
             usage = rebuild(&self.maps)?;
         }
-        set_flag(&mut self.maps, usage.networks != 0)?;
+        self.maps.set_flag_early(HOST_BLOCKS, usage.networks != 0)?;
         self.block_usage = Some(usage);
         Ok(())
     }
@@ -134,16 +134,6 @@ fn rebuild(maps: &Maps) -> Result<Usage, KernelError> {
     Ok(Usage { networks: entries.len(), stale_bits: 0 })
 }
 
-/// Unlike [`Maps::set_flag`], it works before the host is set up, so that no port is ever published without its blocks.
-fn set_flag(maps: &mut Maps, has_blocks: bool) -> Result<(), KernelError> {
-    let Raw(mut host) = maps.host.get(&0, 0).attempt(|| "read map HOST")?;
-    if (host.flags & HOST_BLOCKS != 0) == has_blocks {
-        return Ok(());
-    }
-    host.flags ^= HOST_BLOCKS;
-    maps.host.set(0, Raw(host), 0).attempt(|| "write the flags of map HOST")
-}
-
 fn bits(network: IpNetwork) -> RangeInclusive<u32> {
     match network.network() {
         IpAddr::V4(ip) => block::bits4(be(ip), network.prefix().into()),
@@ -153,8 +143,7 @@ fn bits(network: IpNetwork) -> RangeInclusive<u32> {
 
 /// Rounds up, so that the kernel never ends a block early.
 fn until_tick(expires_ms: u64) -> u32 {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    match expires_ms.saturating_sub(now.as_millis() as u64) {
+    match expires_ms.saturating_sub(now_ms()) {
         _ if expires_ms == 0 => NEVER,
         0 => 0,
         left_ms if left_ms > u64::from(NEVER / 2) * 1000 => NEVER,

@@ -14,7 +14,13 @@ impl Maps {
 
     /// Tells the programs, by one of [`Host::flags`].
     pub(crate) fn set_flag(&mut self, flag: u16, is_wanted: bool) -> Result<(), KernelError> {
-        let mut host = self.host()?;
+        self.host()?;
+        self.set_flag_early(flag, is_wanted)
+    }
+
+    /// [`Maps::set_flag`] that also works before the first `SetHost`.
+    pub(crate) fn set_flag_early(&mut self, flag: u16, is_wanted: bool) -> Result<(), KernelError> {
+        let Raw(mut host) = self.host.get(&0, 0).attempt(|| "read map HOST")?;
         let flags = if is_wanted { host.flags | flag } else { host.flags & !flag };
         if flags == host.flags {
             return Ok(());
