@@ -13,6 +13,7 @@ mod round;
 mod shown;
 mod steps;
 mod units;
+mod vacancies;
 mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};

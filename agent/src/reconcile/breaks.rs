@@ -1,27 +1,23 @@
 //! Connections to backends that are gone are broken beside the loop: that enters every namespace of the host, and news would wait.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
-use tokio::time::Instant;
 
 use super::Parts;
+use super::vacancies::Vacancies;
 use crate::kernel::{Breaker, KernelError};
 
 /// The news of the same death, on its way to names and to the fleet, goes first: this gets a third of its share of a core.
 const NICENESS: i32 = 5;
-/// How long UDP sockets stay connected to the port of a host that has lost its backend. It covers a replacement on that
-/// host, and limits the time without an error if the host has failed.
-const REPLACEMENT_TIME: Duration = Duration::from_secs(30);
 
 /// Whose connections are not broken yet, oldest first. Clones are the same.
 #[derive(Clone, Default)]
-pub(super) struct Breaks(watch::Sender<Vec<Break>>, watch::Sender<Vacancies>);
-
-/// Ports of hosts that wait for a replacement, each with its deadline, earliest first.
-type Vacancies = VecDeque<(SocketAddrV4, Instant)>;
+pub(super) struct Breaks {
+    waiting: watch::Sender<Vec<Break>>,
+    vacancies: Vacancies,
+}
 
 struct Break {
     peer: SocketAddrV4,
@@ -31,15 +27,13 @@ struct Break {
 
 impl Breaks {
     pub(super) fn add(&self, peers: &[SocketAddrV4], reached: u64) {
-        self.0.send_modify(|waiting| waiting.extend(peers.iter().map(|peer| Break { peer: *peer, reached })));
-        let deadline = Instant::now() + REPLACEMENT_TIME;
-        let ports = peers.iter().filter(|peer| peer.port() != 0);
-        self.1.send_modify(|vacancies| vacancies.extend(ports.map(|peer| (*peer, deadline))));
+        self.waiting.send_modify(|waiting| waiting.extend(peers.iter().map(|peer| Break { peer: *peer, reached })));
+        self.vacancies.add(peers);
     }
 
     /// The last generation whose breaks are done, unless all are.
     pub(super) fn hold_at(&self) -> Option<u64> {
-        self.0.borrow().first().map(|oldest| oldest.reached)
+        self.waiting.borrow().first().map(|oldest| oldest.reached)
     }
 
     /// Until they hold the host at this one no more.
@@ -53,9 +47,9 @@ impl Breaks {
 
     /// Before these addresses serve again: their new connections would be broken with the old ones.
     pub(super) async fn done_with(&self, ips: impl Iterator<Item = Ipv4Addr>) {
-        if self.hold_at().is_some() || !self.1.borrow().is_empty() {
+        if self.hold_at().is_some() || !self.vacancies.is_empty() {
             let ips: BTreeSet<Ipv4Addr> = ips.collect();
-            self.1.send_modify(|vacancies| vacancies.retain(|(peer, _)| !ips.contains(peer.ip())));
+            self.vacancies.fill(&ips);
             self.until(|waiting| waiting.iter().all(|one| !ips.contains(one.peer.ip()))).await;
         }
     }
@@ -65,44 +59,24 @@ impl Breaks {
         loop {
             tokio::select! {
                 () = self.until(|waiting| !waiting.is_empty()) => {}
-                peers = self.unreplaced() => {
+                peers = self.vacancies.expired() => {
                     if let Err(error) = with_breaker(&parts, move |breaker| breaker.destroy_udp_sockets(&peers)).await {
                         tracing::warn!("{error}");
                     }
                     continue;
                 }
             }
-            let peers: Vec<_> = self.0.borrow().iter().map(|one| one.peer).collect();
+            let peers: Vec<_> = self.waiting.borrow().iter().map(|one| one.peer).collect();
             let count = peers.len();
             if let Err(error) = with_breaker(&parts, move |breaker| breaker.break_flows(&peers)).await {
                 tracing::warn!("{error}; these connections will time out instead");
             }
-            self.0.send_modify(|waiting| drop(waiting.drain(..count)));
-        }
-    }
-
-    /// Waits for ports whose deadline has passed without a new backend on their host.
-    async fn unreplaced(&self) -> Vec<SocketAddrV4> {
-        let mut changes = self.1.subscribe();
-        loop {
-            let first = changes.borrow_and_update().front().map(|(_, deadline)| *deadline);
-            match first {
-                Some(deadline) => tokio::time::sleep_until(deadline).await,
-                None => drop(changes.changed().await),
-            }
-            let mut due = Vec::new();
-            self.1.send_modify(|vacancies| {
-                let count = vacancies.partition_point(|(_, deadline)| *deadline <= Instant::now());
-                due.extend(vacancies.drain(..count).map(|(peer, _)| peer));
-            });
-            if !due.is_empty() {
-                return due;
-            }
+            self.waiting.send_modify(|waiting| drop(waiting.drain(..count)));
         }
     }
 
     async fn until(&self, holds: impl FnMut(&Vec<Break>) -> bool) {
-        let _ = self.0.subscribe().wait_for(holds).await; // fails without a sender, and this is one
+        let _ = self.waiting.subscribe().wait_for(holds).await; // fails without a sender, and this is one
     }
 }
 
@@ -135,20 +109,8 @@ mod tests {
         let (breaks, peer) = (Breaks::default(), SocketAddrV4::new(Ipv4Addr::new(10, 42, 0, 2), 0));
         [7, 8].into_iter().for_each(|reached| breaks.add(&[peer], reached));
         assert_eq!((breaks.hold_at(), breaks.past(7).now_or_never()), (Some(7), None));
-        breaks.0.send_modify(|waiting| drop(waiting.drain(..1)));
+        breaks.waiting.send_modify(|waiting| drop(waiting.drain(..1)));
         assert_eq!((breaks.hold_at(), breaks.past(7).now_or_never()), (Some(8), Some(())));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn udp_sockets_are_destroyed_only_for_a_host_port_that_gets_no_replacement_in_time() {
-        let [replaced, moved, container] =
-            [(1, 53), (2, 53), (3, 0)].map(|(last, port)| SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, last), port));
-        let (breaks, start) = (Breaks::default(), Instant::now());
-        breaks.add(&[replaced, moved, container], 7);
-        breaks.0.send_replace(Vec::new());
-        breaks.done_with([*replaced.ip()].into_iter()).await;
-        assert_eq!((breaks.unreplaced().await, start.elapsed()), (vec![moved], REPLACEMENT_TIME));
-        assert!(tokio::time::timeout(REPLACEMENT_TIME * 2, breaks.unreplaced()).await.is_err());
     }
 
     #[test]
@@ -158,7 +120,7 @@ mod tests {
         assert!(breaks.done_with([other].into_iter()).now_or_never().is_some());
         let mut back = Box::pin(breaks.done_with([other, dead].into_iter()));
         assert!(back.as_mut().now_or_never().is_none());
-        breaks.0.send_replace(Vec::new());
+        breaks.waiting.send_replace(Vec::new());
         assert!(back.now_or_never().is_some());
     }
 }
