@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use remuda_api::block::{Block, BlockList, Blocks, IpNetwork, NewBlock, NewBlockList, parse_list, parse_network};
+use remuda_api::units::counted;
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
@@ -14,7 +15,7 @@ use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::quantity;
 use crate::output::listing::ListingArgs;
-use crate::output::tables::blocks::{Entry, count_networks};
+use crate::output::tables::blocks::Entry;
 
 /// Room for the largest list with a comment on every line.
 const LIST_MAX_BYTES: u64 = 64 << 20;
@@ -150,7 +151,7 @@ async fn import(args: ImportArgs, client: &Client) -> Result<(), Failure> {
     let body = NewBlockList::new(&read_list(&args.file)?);
     let list: BlockList =
         client.send(Method::PUT, &["block-lists", &args.list], &body).await.map_err(Refusal::into_failure)?;
-    args.result.print(&list, format!("list {}: {} blocked", list.name, count_networks(list.networks)))
+    args.result.print(&list, format!("list {}: {} blocked", list.name, counted(list.networks, "network")))
 }
 
 fn read_list(path: &Path) -> Result<Vec<IpNetwork>, Failure> {

@@ -1,6 +1,7 @@
 //! The table rows of `remuda block ls` and `remuda top --clients`.
 
 use remuda_api::block::{Block, BlockList, Client};
+use remuda_api::units::counted;
 use serde::Serialize;
 
 use crate::output::listing::{Row, or_dash};
@@ -29,7 +30,7 @@ impl Row for Entry {
                 block.created.clone(),
             ],
             Self::List(list) => vec![
-                count_networks(list.networks),
+                counted(list.networks, "network"),
                 list.name.clone(),
                 or_dash(&list.hits),
                 "never".into(),
@@ -56,11 +57,6 @@ impl Row for Client {
             if self.is_blocked { "yes" } else { "no" }.into(),
         ]
     }
-}
-
-/// `1 network`, `2 networks`.
-pub fn count_networks(count: u64) -> String {
-    format!("{count} network{}", if count == 1 { "" } else { "s" })
 }
 
 fn text_or_dash(text: &str) -> String {
