@@ -131,12 +131,13 @@ impl<'a> Tally<'a> {
     }
 
     fn heaviest(self, limit: u32) -> Vec<Client> {
+        let blocked: BTreeSet<IpAddr> = self.0.keys().filter(|(_, port)| port.is_none()).map(|(ip, _)| *ip).collect();
         let mut rows: Vec<_> = self.0.into_iter().collect();
         rows.sort_unstable_by_key(|((ip, _), usage)| {
             (std::cmp::Reverse((usage.new_per_s(), usage.open, usage.rejected)), *ip)
         });
         rows.truncate(limit.min(CLIENTS_MAX) as usize);
-        rows.into_iter().map(|((ip, port), usage)| row(ip, port, &usage)).collect()
+        rows.into_iter().map(|((ip, port), usage)| row(ip, port, &usage, blocked.contains(&ip))).collect()
     }
 }
 
@@ -147,11 +148,11 @@ impl Usage {
     }
 }
 
-fn row(ip: IpAddr, port: Option<Port>, usage: &Usage) -> Client {
+fn row(ip: IpAddr, port: Option<Port>, usage: &Usage, is_blocked: bool) -> Client {
     let mut client = Client::default();
     client.address = if ip.is_ipv6() { format!("{ip}/64") } else { ip.to_string() };
     (client.connections, client.new_per_s, client.rejected) = (usage.open, usage.new_per_s(), usage.rejected);
-    client.is_blocked = port.is_none();
+    client.is_blocked = is_blocked;
     if let Some(Port { owner, protocol, number }) = port {
         client.service = owner.map(|(stack, service)| format!("{stack}/{service}")).unwrap_or_default();
         client.port = format!("{number}/{}", proto_name(protocol));
@@ -202,6 +203,7 @@ mod tests {
             ("203.0.113.2", port, 30, 2),
             ("2001:db8::1", None, 900, 5),
             ("2001:db8::2", None, 800, 5),
+            ("203.0.113.1", None, 1, 3),
         ] {
             tally.add_source(client.parse().unwrap(), port, per_s, rejected);
         }
@@ -212,7 +214,7 @@ mod tests {
             [
                 ("2001:db8::/64", "", (0, 900, 10, true)),
                 ("203.0.113.2", "8080/tcp", (1, 40, 9, false)),
-                ("203.0.113.1", "8080/tcp", (1, 2, 0, false)),
+                ("203.0.113.1", "8080/tcp", (1, 2, 0, true)),
             ]
         );
         assert_eq!(rows[1].service, format!("{}/web", assignment.services[0].stack));

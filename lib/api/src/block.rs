@@ -133,15 +133,15 @@ pub struct Clients {
 pub struct Client {
     /// An IPv4 address, or an IPv6 /64 in CIDR notation.
     pub address: String,
-    /// `stack/service`. Empty in the row of a blocked client.
+    /// `stack/service`. Empty in the row that counts a blocked client's packets.
     pub service: String,
-    /// The published port, such as `443/tcp`. Empty in the row of a blocked client.
+    /// The published port, such as `443/tcp`. Empty in the row that counts a blocked client's packets.
     pub port: String,
     /// Open connections.
     pub connections: u64,
-    /// Recent connection attempts per second, or packets per second if the client is blocked.
+    /// Recent connection attempts per second, or packets per second in a row without a port.
     pub new_per_s: u64,
-    /// Attempts that a rate limit rejected, or dropped packets if the client is blocked.
+    /// Attempts that a rate limit rejected, or dropped packets in a row without a port.
     pub rejected: u64,
     pub is_blocked: bool,
 }

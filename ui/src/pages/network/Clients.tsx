@@ -65,8 +65,8 @@ function HeaviestClients({ read, canBlock }: CardProps<ClientRows>) {
       about="Outside clients appear here while they use a published port."
       columns={[
         nameColumn("Client", (client) => client.address),
-        textColumn("Service", (client) => (client.is_blocked ? "blocked" : client.service), {
-          cell: (client) => (client.is_blocked ? <Badge tone="bad">blocked</Badge> : client.service),
+        textColumn("Service", (client) => (client.port === "" ? "blocked" : client.service), {
+          cell: (client) => (client.port === "" ? <Badge tone="bad">blocked</Badge> : client.service),
         }),
         textColumn("Port", (client) => client.port, { secondary: true }),
         countColumn("Connections", (client) => client.connections, true),
