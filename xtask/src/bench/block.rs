@@ -42,10 +42,11 @@ pub fn run() -> Result<()> {
     let list = file(&lab, "list.txt", &blocked.iter().map(|ip| format!("{ip}\n")).collect::<String>())?;
     let began = Instant::now();
     remuda(&lab, &["block", "import", &list, "--list", "bench"])?;
-    report.sample("block import of 100,000 addresses: the command", "s", began.elapsed().as_secs_f64());
+    let imported = began.elapsed();
+    report.sample("block import of 100,000 addresses: the command", "s", imported.as_secs_f64());
     // Changes apply in order, so this waits for the list.
-    until_dropped(&lab)?;
-    report.sample("block import of 100,000 addresses: until 3 hosts drop", "s", began.elapsed().as_secs_f64());
+    let applied = imported + until_dropped(&lab)?;
+    report.sample("block import of 100,000 addresses: until 3 hosts drop", "s", applied.as_secs_f64());
     spread(&lab, &mut report, "block add among 100,000 until 3 hosts drop")?;
 
     let _ = netns::delete(PEER);

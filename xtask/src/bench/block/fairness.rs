@@ -67,6 +67,14 @@ fn address(nth: u32) -> Ipv4Addr {
     Ipv4Addr::from_bits(FIRST_CLIENT.to_bits() + nth)
 }
 
+/// The client of the `n`th attempt; 0 is the heavy one. Each group of attempts has one light client, at a pseudo-random
+/// position, so that the light clients are not in phase with the limiter.
+fn client_of(n: u32) -> u32 {
+    const GROUP: u32 = (HEAVY + LIGHT) / LIGHT;
+    let position = remuda_abi::hash::flow_hash(0, n / GROUP, 0, 0) % GROUP;
+    if n % GROUP == position { 1 + n / GROUP % LIGHT_CLIENTS } else { 0 }
+}
+
 /// Connects at fixed rates, and returns how many connections of the heavy client and of the others succeeded, and in what time.
 fn offer(listener: &TcpListener, to: Ipv4Addr) -> Result<([u32; 2], Duration)> {
     // The budget is per core, and the lab's packets are received on the core that sends them.
@@ -77,12 +85,10 @@ fn offer(listener: &TcpListener, to: Ipv4Addr) -> Result<([u32; 2], Duration)> {
         opened[usize::from(nth != 0)] += u32::from(stream.peer_addr().is_ok());
     };
     let mut accepted = VecDeque::new();
-    for n in 0..HEAVY * SECONDS {
-        std::thread::sleep((Duration::from_secs(1) * n / HEAVY).saturating_sub(began.elapsed()));
-        let light = (n % (HEAVY / LIGHT) == 0).then_some(1 + n / (HEAVY / LIGHT) % LIGHT_CLIENTS);
-        for nth in [0].into_iter().chain(light) {
-            pending.push_back((Instant::now(), nth, start(address(nth), to)?));
-        }
+    for n in 0..(HEAVY + LIGHT) * SECONDS {
+        std::thread::sleep((Duration::from_secs(1) * n / (HEAVY + LIGHT)).saturating_sub(began.elapsed()));
+        let nth = client_of(n);
+        pending.push_back((Instant::now(), nth, start(address(nth), to)?));
         while let Some(due) = pending.pop_front_if(|(started, ..)| started.elapsed() >= PATIENCE) {
             settle(due);
         }
