@@ -117,6 +117,7 @@ fn find_route(record: &mut Record, request: &mut Parts) -> Result<(Routed, Stack
     if let Some(blocked) = connection.blocked(client) {
         return Err(Unrouted::Blocked(blocked));
     }
+    record.original_client = Some(client);
     let (bad_path, keeps_slashes) =
         (|problem| bad_request(Reason::BadPath, problem), table.settings.keep_repeated_slashes);
     let path = path::normalize_with(request.uri.path(), keeps_slashes).map_err(bad_path)?;

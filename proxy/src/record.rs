@@ -70,6 +70,8 @@ pub(crate) struct Record {
     /// The position of `route` in the table.
     pub position: usize,
     pub backend: Option<SocketAddr>,
+    /// The client of an admitted request, which a trusted proxy may have named.
+    pub original_client: Option<IpAddr>,
     /// Present if the access log is on.
     pub access: Option<Box<Access>>,
     /// 0 until there is a response.
@@ -92,6 +94,7 @@ impl Record {
             route: None,
             position: 0,
             backend: None,
+            original_client: None,
             access: None,
             status: 0,
             bytes: 0,

@@ -32,6 +32,10 @@ impl Body for ResponseBody {
             Some(encoder) => encoder.poll_frame(payload, cx),
             None => payload.poll_frame(cx),
         });
+        if let Some(blocked) = record.original_client.and_then(|client| record.client.blocked(client)) {
+            record.client.log_blocked(blocked);
+            return Poll::Ready(Some(Err(io::ErrorKind::PermissionDenied.into())));
+        }
         match &frame {
             Some(Ok(frame)) => {
                 record.bytes += frame.data_ref().map_or(0, Bytes::len) as u64;

@@ -113,3 +113,33 @@ async fn a_block_closes_the_streams_and_tunnels_of_its_client() {
         read_until(stream, "ping").await;
     }
 }
+
+#[tokio::test]
+async fn a_block_aborts_the_response_in_progress_of_its_client() {
+    let (release, released) = tokio::sync::watch::channel(());
+    let download = listen(move |mut stream| {
+        let mut released = released.clone();
+        async move {
+            read_until(&mut stream, "\r\n\r\n").await;
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nfirst").await.unwrap();
+            released.changed().await.unwrap();
+            stream.write_all(b"last").await.unwrap();
+        }
+    });
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[download.await]);
+    trust_loopback(&mut ingress).await;
+    let mut downloads = Vec::new();
+    for (client, rest) in [("192.0.2.1", ""), ("192.0.2.7", "last")] {
+        let mut stream = TcpStream::connect(ingress.http).await.unwrap();
+        let head = format!("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\nX-Forwarded-For: {client}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        read_until(&mut stream, "first").await;
+        downloads.push((stream, rest));
+    }
+    block(&mut ingress, &["192.0.2.1"], 0).await;
+    release.send(()).unwrap();
+    for (mut stream, rest) in downloads {
+        assert_eq!(read_to_end(&mut stream).await, rest);
+    }
+}
