@@ -9,7 +9,7 @@ use super::select::{keys, unsteady};
 use super::single;
 use crate::access::docker_socket::Pollers;
 use crate::network::addresses::reserve_for_rescue;
-use crate::state::{Container, Live, Stage, State};
+use crate::state::{Container, Live, Rollout, Service, Stage, State};
 
 /// Starts the way out of a container; one without a place is simply forgotten, as is one of a lost host, which leaves
 /// something behind there.
@@ -27,6 +27,8 @@ pub fn leave(state: &mut State, name: &str, now_ms: u64) {
         forget_on_lost(state, name);
         return;
     }
+    let is_replaced = |service: &Arc<Service>| !container.is_current(service) && is_to_keep(service, &container);
+    let is_kept = container.is_superseded && state.services.get(&container.service_id).is_some_and(is_replaced);
     let Some(container) = state.containers.get_mut(name) else { return };
     let draining = Stage::Draining { revision, since_ms: now_ms };
     // One that is being drained for a copy may still have connections.
@@ -37,6 +39,13 @@ pub fn leave(state: &mut State, name: &str, now_ms: u64) {
     container.drains = serves;
     container.left_revision = revision;
     container.failing = None;
+    container.is_kept |= is_kept;
+}
+
+/// An upgrade keeps the containers that ran before it, and none that failed since.
+pub(crate) fn is_to_keep(service: &Service, container: &Container) -> bool {
+    let Rollout { keeps_old, from, .. } = service.rollout;
+    keeps_old && (from == 0 || from == container.spec_revision) && container.node_id != 0
 }
 
 /// Nobody is there to stop it: its host stops what it no longer is asked for, should it come back.

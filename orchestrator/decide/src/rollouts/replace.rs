@@ -11,8 +11,9 @@ use super::trial;
 use crate::placement::place::{self, Candidate};
 use crate::placement::runtime;
 use crate::placement::whole::Whole;
+use crate::replicas::leave::is_to_keep;
 use crate::replicas::{sidekicks, single};
-use crate::state::{Container, Rollout, Service, State};
+use crate::state::{Container, Service, State};
 use crate::volumes;
 use crate::volumes::unnamed::hosts::Needs;
 
@@ -22,7 +23,7 @@ pub(crate) enum Method {
     Reconfigure,
     /// Its host recreates it under the same key and address, if the new spec fits there.
     InPlace,
-    /// It serves until its replacement does.
+    /// It serves until its replacement does. An upgrade then keeps it, as with `Keep`.
     StartFirst,
     /// It leaves, and a replacement is scheduled.
     StopFirst,
@@ -48,17 +49,15 @@ pub(crate) fn plan(state: &State, service: &Service, names: &[String], order: Up
         if trial::is_possible(state, service, container, order) {
             return Replacement { container: container.clone(), method: Method::Reconfigure };
         }
-        let is_kept = is_to_keep(service, container);
         let is_idle = !container.is_serving() && !shares_network;
-        let is_start_first = !is_kept
-            && !is_idle
+        let is_start_first = !is_idle
             && !container.is_done
             && room.as_mut().is_some_and(|room| room.allows_start_first(state, service, container));
         // Only a container that is scheduled can wait for another service to release a volume.
         let must_wait = || !volumes::writers::former_writers(state, service, container.seat).is_empty();
         let method = match () {
-            () if is_kept => Method::Keep,
             () if is_start_first => Method::StartFirst,
+            () if is_to_keep(service, container) => Method::Keep,
             // A host recreates a container only if its program changes.
             () if must_wait() || container.program() == service.program() => Method::StopFirst,
             () if is_idle || (is_alone && !shares_network) => Method::InPlace,
@@ -67,12 +66,6 @@ pub(crate) fn plan(state: &State, service: &Service, names: &[String], order: Up
         Replacement { container: container.clone(), method }
     };
     names.iter().filter_map(|name| state.containers.get(name)).map(replacement).collect()
-}
-
-/// An upgrade keeps what ran before it, and nothing that failed since.
-fn is_to_keep(service: &Service, container: &Container) -> bool {
-    let Rollout { keeps_old, from, .. } = service.rollout;
-    keeps_old && (from == 0 || from == container.spec_revision) && container.node_id != 0
 }
 
 /// The only host with the files of a replica's bind sources, or 0.

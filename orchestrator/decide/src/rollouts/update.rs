@@ -384,6 +384,7 @@ pub(crate) fn revive(state: &mut State, service_id: u32) {
         let status = container.status.clone().unwrap_or_default();
         state.edit_container(&container.name, |c| {
             (c.stage, c.drains, c.is_kept, c.left_revision) = (Stage::Wanted, false, false, 0);
+            (c.is_superseded, c.moving_since_ms) = (false, None);
             c.revived = Some(Revived { started: status.started, restarts: status.restarts });
         });
         revived.push(container.replica());

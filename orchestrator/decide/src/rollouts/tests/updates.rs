@@ -227,6 +227,27 @@ fn old_containers_run_again_when_the_change_is_taken_back() {
     assert_eq!((play.versions(), play.web().rollout.phase), (vec!["1".to_owned(); 2], Phase::Settled));
 }
 
+#[test]
+fn a_start_first_upgrade_keeps_the_only_replica_and_rolls_back_without_a_gap() {
+    let update = UpdateSpec { order: UpdateOrder::StartFirst, ..quick() };
+    let mut play = Play::new(update, 1);
+    let before = play.state.clone();
+    play.declare(update, 1, "2");
+    revisions::keep_old(&before, &mut play.state, "s", true);
+    play.pass(5_000);
+    assert_eq!((play.versions(), play.least, play.web().rollout.phase), (vec!["2".to_owned()], 1, Phase::Upgraded));
+    let kept: Vec<_> = play.state.containers.values().filter(|c| c.is_kept).cloned().collect();
+    assert_eq!(kept.iter().map(|c| c.state()).collect::<Vec<_>>(), [ContainerState::Stopped]);
+
+    let service = play.web();
+    let revision = revisions::wanted(&service, None).expect("an earlier revision").clone();
+    play.state.revision += 1;
+    go_back(&mut play.state, &service, &revision, "admin", "undone", play.now_ms).expect("a valid revision");
+    play.pass(7_000);
+    assert_eq!((play.versions(), play.least), (vec!["1".to_owned()], 1));
+    assert_eq!(play.state.containers.keys().collect::<Vec<_>>(), [&kept[0].name]);
+}
+
 /// An upgrade whose first new container failed.
 fn stuck() -> Play {
     let mut play = Play::new(quick(), 3);
