@@ -11,27 +11,42 @@ use remuda_cluster::member::protocol::Status;
 use remuda_decide::state::{ServerRecord, State};
 
 use super::records;
+use crate::clock;
 use crate::environments::Environments;
+
+/// Schedules have a resolution of one minute, so a smaller step of the system clock is not reported.
+const CLOCK_STEP_MAX_MS: u64 = 60_000;
 
 /// Asks every server for its status. `state` is of the environment whose hosts the result names.
 pub(crate) async fn list(environments: &Environments, state: &State) -> Vec<Server> {
     let addresses = environments.default.state().fleet.server_addresses();
     let probes = environments.common().members.probe(addresses).await;
-    with_overload(environments, describe(environments, state, &probes))
+    with_leader_fault(environments, describe(environments, state, &probes))
 }
 
 /// As [`list`], from the last probes, so it does not wait for a server that is down.
 pub(crate) fn recent(environments: &Environments, state: &State) -> Vec<Server> {
-    with_overload(environments, describe(environments, state, &environments.common().members.last_probes()))
+    with_leader_fault(environments, describe(environments, state, &environments.common().members.last_probes()))
 }
 
-fn with_overload(environments: &Environments, mut servers: Vec<Server>) -> Vec<Server> {
+fn with_leader_fault(environments: &Environments, mut servers: Vec<Server>) -> Vec<Server> {
     let leader = servers.iter_mut().find(|server| server.is_leader && server.state == ServerState::Healthy);
-    if let Some(leader) = leader.filter(|_| environments.default.liveness.is_overloaded()) {
+    let fault = match environments.default.liveness.is_overloaded() {
+        true => Some("it is overloaded and declares no host dead meanwhile; give it more CPU time".to_owned()),
+        false => clock_fault(environments.default.now_ms(), clock::now_ms()),
+    };
+    if let Some((leader, reason)) = leader.zip(fault) {
         leader.state = ServerState::Degraded;
-        leader.reason = Some("it is overloaded and declares no host dead meanwhile; give it more CPU time".to_owned());
+        leader.reason = Some(reason);
     }
     servers
+}
+
+/// The leader's clock ignores steps of the system clock, so schedules keep the old time until a restart.
+fn clock_fault(own_ms: u64, system_ms: u64) -> Option<String> {
+    let (step_ms, effect) = (own_ms.abs_diff(system_ms), if own_ms < system_ms { "late" } else { "early" });
+    (step_ms > CLOCK_STEP_MAX_MS)
+        .then(|| format!("its system clock was changed, so schedules run {}s {effect}; restart it", step_ms / 1_000))
 }
 
 pub(super) fn describe(environments: &Environments, state: &State, probes: &BTreeMap<String, Probe>) -> Vec<Server> {
@@ -112,4 +127,16 @@ pub(crate) fn with_status(environments: &Environments, state: &State, mut host: 
         host.manager_status = on_host.map(status).min().map(str::to_owned);
     }
     host
+}
+
+#[cfg(test)]
+mod tests {
+    use super::clock_fault;
+
+    #[test]
+    fn a_step_of_the_system_clock_is_reported_if_it_exceeds_a_minute() {
+        assert_eq!(clock_fault(1_000_000, 1_060_000), None);
+        assert!(clock_fault(1_000_000, 1_300_000).is_some_and(|reason| reason.contains("300s late")));
+        assert!(clock_fault(1_000_000, 700_000).is_some_and(|reason| reason.contains("300s early")));
+    }
 }
