@@ -71,7 +71,7 @@ impl Counted {
         self
     }
 
-    /// `requests during the change: 2431, failed: 3`, and a line for each service that failed some.
+    /// `requests during the change: 2431 to a VIP or published port, failed: 3`, and a line per failing service.
     pub fn text(&self, when: &str) -> String {
         let sum = |count: fn(&Requests) -> u64| self.services.values().map(count).sum::<u64>();
         let missing = match self.missing.len() {
@@ -87,7 +87,7 @@ impl Counted {
             // Who is dialled by a container's own address may be busy all the same.
             return format!("requests {when}: none to a VIP or published port{missing}\n");
         }
-        let mut text = format!("requests {when}: {begun}, failed: {failed}{missing}\n");
+        let mut text = format!("requests {when}: {begun} to a VIP or published port, failed: {failed}{missing}\n");
         for (name, requests) in self.services.iter().filter(|(_, requests)| requests.failed > 0) {
             let reasons = requests.reasons.reasons().into_iter().filter(|(_, count)| *count > 0);
             let reasons: Vec<String> = reasons.map(|(why, count)| format!("{count} {why}")).collect();
@@ -141,10 +141,10 @@ mod tests {
         let before = answers(vec![row("h1", "web", 100, 7), row("h2", "web", 50, 0), row("h1", "api", 9, 0)], &[]);
         let after = answers(vec![row("h1", "web", 300, 9), row("h2", "web", 150, 1), row("h1", "api", 10, 0)], &[]);
         let counted = between(&before, &after);
-        let told = "requests during the change: 301, failed: 3\n  web: 3 refused\n";
+        let told = "requests during the change: 301 to a VIP or published port, failed: 3\n  web: 3 refused\n";
         assert_eq!(counted.text("during the change"), told);
         let api = counted.of(["api"].into_iter());
-        assert_eq!(api.text("since then"), "requests since then: 1, failed: 0\n");
+        assert_eq!(api.text("since then"), "requests since then: 1 to a VIP or published port, failed: 0\n");
         let idle = "requests since then: none to a VIP or published port\n";
         assert_eq!(api.of(std::iter::empty()).text("since then"), idle);
     }
@@ -153,7 +153,8 @@ mod tests {
     fn a_host_that_began_anew_counts_from_there_and_one_that_was_silent_not_at_all() {
         let before = answers(vec![row("h1", "web", 100, 7)], &["h2: its host is not connected"]);
         let after = answers(vec![row("h1", "web", 20, 1), row("h2", "web", 9_000, 5), row("h3", "web", 4, 0)], &[]);
-        let told = "requests during the change: 24, failed: 1 (not counted by h2)\n  web: 1 refused\n";
+        let told = "requests during the change: 24 to a VIP or published port, failed: 1 (not counted by h2)\n  \
+                    web: 1 refused\n";
         assert_eq!(between(&before, &after).text("during the change"), told);
     }
 }
