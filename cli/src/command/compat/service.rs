@@ -85,7 +85,7 @@ keep the service, run `remuda scale shop/web=0`."
     /// Update the image, environment, labels or replica count of a service
     #[command(after_help = update::EXAMPLES)]
     Update(update::Args),
-    /// Roll a service back to its previous revision (same as `remuda rollout undo`)
+    /// Roll a service back to its last working revision (same as `remuda rollout undo`)
     #[command(after_help = "Examples:
   remuda service rollback shop_web
   remuda service rollback shop_web --detach")]

@@ -75,7 +75,7 @@ be opened, or if the service is not healthy within --timeout.")]
     },
     /// Roll back a service to an earlier revision, or the last deployment of a stack
     #[command(after_help = "Examples:
-  remuda rollout undo shop/web               roll back to the previous revision
+  remuda rollout undo shop/web               roll back to the last working revision
   remuda rollout undo shop/web --to 2
   remuda rollout undo shop                   roll back the services that the last deployment changed
   remuda rollout undo --stack shop --plan    show what that would change
@@ -124,7 +124,7 @@ pub struct UndoArgs {
     /// Maximum time to wait for the change to finish
     #[arg(long, default_value = DEFAULT_TIMEOUT, value_name = "TIME", value_parser = quantity::duration)]
     timeout: Duration,
-    /// Revision to roll back to [default: the previous revision]
+    /// Revision to roll back to [default: the last working revision]
     #[arg(long, value_name = "REVISION", conflicts_with = "stack")]
     to: Option<u32>,
     /// Return immediately instead of waiting for the change to finish
