@@ -28,7 +28,7 @@ use remuda_status::tracker::Tracker;
 use remuda_sys::supervise;
 use remuda_throttle::Rate;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use self::erased::Erased;
@@ -71,6 +71,8 @@ pub struct Fleet {
     pub(crate) wake: Arc<Notify>,
     /// The effects in progress. None after this server has stopped leading.
     effects: Mutex<Option<JoinSet<()>>>,
+    /// The host name and the task of the latest DNS-01 order. Lock `effects` first.
+    dns_order: Mutex<Option<(String, AbortHandle)>>,
     /// What the store contained when this server started.
     pub(crate) opened: Roster,
     /// The hosts of `opened` that have received no assignment since.
@@ -161,6 +163,7 @@ impl Fleet {
             memory: Memory::new(clock.now_ms()),
             wake: Arc::default(),
             effects: Mutex::new(Some(JoinSet::new())),
+            dns_order: Mutex::default(),
             clock,
             ca,
             vault,

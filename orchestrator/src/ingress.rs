@@ -103,7 +103,7 @@ async fn order(fleet: &Arc<Fleet>, settings: &AcmeSettings, host: &str) -> Resul
     order.finish().await
 }
 
-/// A change of the settings ends the order, because wrong ones could otherwise hold up all orders for a long time.
+/// A change of the settings ends the order, because wrong ones could otherwise hold up DNS-01 orders for a long time.
 async fn order_by_dns(
     fleet: &Arc<Fleet>,
     settings: &AcmeSettings,

@@ -65,6 +65,11 @@ pub trait Server {
     /// Whether an [`Effect::OrderCertificate`] or [`Effect::CheckRenewals`] is in progress.
     fn is_ordering(&self) -> bool;
 
+    /// The host name of a DNS-01 order, if that is the only effect in progress.
+    fn sole_dns_order(&self) -> Option<String> {
+        None
+    }
+
     /// The runner calls this after each controller's turn, also if it was skipped.
     fn observe(&self, _controller: &dyn Controller, _has_run: bool, _state: &State) {}
 }

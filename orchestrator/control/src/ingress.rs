@@ -50,7 +50,7 @@ impl Controller for Proxy {
     }
 }
 
-/// Orders one certificate at a time, and requests renewal information when no order is due.
+/// Orders one certificate at a time for each challenge type, and requests renewal information when no order is due.
 pub(crate) struct Acme;
 
 impl Controller for Acme {
@@ -64,19 +64,24 @@ impl Controller for Acme {
 
     fn run(&self, state: &mut State, step: &mut Step) {
         let Inputs { memory, server, now_ms } = step.inputs;
-        if !server.is_ordering()
+        let dns_host = server.sole_dns_order();
+        if (dns_host.is_some() || !server.is_ordering())
             && let Some(settings) = state.ingress.settings.acme.clone().filter(|_| view::is_running(state))
         {
             let routes = memory.routes.table(state);
-            if let Some(host) = renewal::next_order(state, &routes, now_ms) {
+            let next = match &dns_host {
+                Some(dns_host) => renewal::next_order_beside(state, &routes, dns_host, now_ms),
+                None => renewal::next_order(state, &routes, now_ms),
+            };
+            if let Some(host) = next {
                 renewal::begin(state, &host, now_ms);
                 step.effects.push(Effect::OrderCertificate { host, settings });
-                return;
-            }
-            let hosts = renewal::next_checks(state, &routes, now_ms);
-            if !hosts.is_empty() {
-                renewal::begin_checks(state, &hosts, now_ms);
-                step.effects.push(Effect::CheckRenewals { hosts, settings });
+            } else if dns_host.is_none() {
+                let hosts = renewal::next_checks(state, &routes, now_ms);
+                if !hosts.is_empty() {
+                    renewal::begin_checks(state, &hosts, now_ms);
+                    step.effects.push(Effect::CheckRenewals { hosts, settings });
+                }
             }
         }
     }

@@ -39,6 +39,22 @@ pub fn due_ms(state: &State, certificate: &Certificate) -> u64 {
 
 /// The host name to order a certificate for now.
 pub fn next_order(state: &State, table: &Table, now_ms: u64) -> Option<String> {
+    next_among(state, table, now_ms, |_| true)
+}
+
+/// The host name to order a certificate for while the DNS-01 order for `dns_host` is in progress.
+///
+/// Only HTTP-01 qualifies: some DNS providers replace a whole record set or zone, so two orders could delete each
+/// other's records. The account must exist, or both orders would create one.
+pub fn next_order_beside(state: &State, table: &Table, dns_host: &str, now_ms: u64) -> Option<String> {
+    let settings = state.ingress.settings.acme.as_ref()?;
+    if !state.ingress.accounts.contains_key(&settings.directory) {
+        return None;
+    }
+    next_among(state, table, now_ms, |host| host != dns_host && challenge(settings, host) == Some(Challenge::Http))
+}
+
+fn next_among(state: &State, table: &Table, now_ms: u64, is_eligible: impl Fn(&str) -> bool) -> Option<String> {
     let recent = state.ingress.orders_ms.iter().filter(|started_ms| **started_ms + ORDERS_WINDOW_MS > now_ms);
     if recent.count() >= ORDERS_MAX {
         return None;
@@ -50,6 +66,7 @@ pub fn next_order(state: &State, table: &Table, now_ms: u64) -> Option<String> {
         None => u64::MAX,
     };
     wanted(state, table, now_ms)
+        .filter(|host| is_eligible(host.as_str()))
         .map(|host| (due(host), host))
         .min()
         .filter(|(at, _)| *at <= now_ms)

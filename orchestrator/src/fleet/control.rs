@@ -7,6 +7,7 @@ use remuda_control::{Effect, Runner, Server};
 use remuda_decide::scaling::Usage;
 use remuda_decide::state::{Container, State};
 use remuda_decide::table::Cipher;
+use remuda_ingress::renewal::{self, Challenge};
 use tokio::task::JoinSet;
 
 use super::{ChangeError, Fleet};
@@ -51,7 +52,11 @@ impl Fleet {
         for effect in effects {
             match effect {
                 Effect::OrderCertificate { host, settings } => {
-                    tasks.spawn(crate::ingress::order_certificate(self.clone(), settings, host));
+                    let is_dns = renewal::challenge(&settings, &host) == Some(Challenge::Dns);
+                    let task = tasks.spawn(crate::ingress::order_certificate(self.clone(), settings, host.clone()));
+                    if is_dns {
+                        *self.dns_order.lock().unwrap_or_else(PoisonError::into_inner) = Some((host, task));
+                    }
                 }
                 Effect::CheckRenewals { hosts, settings } => {
                     tasks.spawn(crate::ingress::check_renewals(self.clone(), settings, hosts));
@@ -101,6 +106,15 @@ impl Server for Fleet {
             while tasks.try_join_next().is_some() {}
             !tasks.is_empty()
         })
+    }
+
+    fn sole_dns_order(&self) -> Option<String> {
+        let mut effects = self.effects();
+        let tasks = effects.as_mut()?;
+        while tasks.try_join_next().is_some() {}
+        let order = self.dns_order.lock().unwrap_or_else(PoisonError::into_inner);
+        let (host, task) = order.as_ref()?;
+        (tasks.len() == 1 && !task.is_finished()).then(|| host.clone())
     }
 }
 
@@ -163,6 +177,23 @@ pub(super) mod tests {
         let revision = fleet.state().revision;
         sleep_until(&fleet, cron(&fleet).next_ms.unwrap() + MARGIN_MS).await;
         assert_eq!(fleet.state().revision, revision);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dns_order_leaves_room_for_one_other_effect() {
+        let dir = tempfile::tempdir().unwrap();
+        let fleet = open(dir.path()).await;
+        let start = || fleet.effects().as_mut().unwrap().spawn(std::future::pending::<()>());
+        let dns = start();
+        *fleet.dns_order.lock().unwrap() = Some(("a.test".to_owned(), dns.clone()));
+        assert_eq!(fleet.sole_dns_order().as_deref(), Some("a.test"));
+        start();
+        assert_eq!(fleet.sole_dns_order(), None);
+        dns.abort();
+        while !dns.is_finished() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!((fleet.sole_dns_order(), fleet.is_ordering()), (None, true));
     }
 
     #[tokio::test(start_paused = true)]

@@ -52,6 +52,23 @@ fn restarted(state: &State) -> State {
 }
 
 #[test]
+fn only_an_http_order_starts_beside_a_dns_order() {
+    let mut fleet = shop(true);
+    let validate_by_dns = |fleet: &mut Fleet, domains: Vec<String>| {
+        let acme = Arc::make_mut(&mut fleet.state.ingress).settings.acme.as_mut().unwrap();
+        acme.dns = Some(DnsChallenge { provider: "rfc2136".into(), domains, ..DnsChallenge::default() });
+    };
+    let beside = |fleet: &Fleet, host: &str| renewal::next_order_beside(&fleet.state, &fleet.table(), host, NOW_MS);
+    validate_by_dns(&mut fleet, vec!["b.test".into()]);
+    assert_eq!(beside(&fleet, "*.b.test"), None, "the first order is still creating the account");
+    Arc::make_mut(&mut fleet.state.ingress).accounts.insert(DIRECTORY.into(), Content::default());
+    assert_eq!(beside(&fleet, "*.b.test").as_deref(), Some("shop.a.test"));
+    assert_eq!(beside(&fleet, "shop.a.test"), None, "a name has one order at a time");
+    validate_by_dns(&mut fleet, Vec::new());
+    assert_eq!(beside(&fleet, "*.b.test"), None);
+}
+
+#[test]
 fn an_upload_is_checked_and_its_key_is_stored_encrypted() {
     let ((chain, key), (_, other_key)) = (pems("a.test"), pems("a.test"));
     let check = |chain: &str, key: &str| certificates::record("a", chain, key.as_bytes(), &Inverter);
