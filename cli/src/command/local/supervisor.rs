@@ -1,14 +1,17 @@
 //! The agent beside the server: a process of its own that outlives the server and is never there twice.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use remuda_api::resource::{TokenCreate, TokenCreated};
 use remuda_throttle::Backoff;
 use reqwest::Method;
@@ -28,6 +31,8 @@ const RESTART: Backoff = Backoff::from_millis(100, 5_000);
 const WELL_AFTER: Duration = Duration::from_secs(30);
 /// How a supervisor tells a program where it wants to hear of it (sd_notify(3), sd_watchdog_enabled(3)).
 const SUPERVISORS: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+/// Holds the arguments of an agent that a server started. An agent without it is never stopped.
+const ARGUMENTS_VARIABLE: &str = "REMUDA_SUPERVISED_ARGUMENTS";
 /// The token is used at once.
 const TOKEN_TTL_S: u64 = 60;
 
@@ -47,7 +52,7 @@ impl Supervisor {
         let mut backoff = RESTART;
         loop {
             let was_member = self.is_member();
-            if let Err(error) = other_agent_ended(&self.data_dir).await {
+            if let Err(error) = other_agent_ended(&self.data_dir, &self.joined_arguments()).await {
                 tracing::warn!("cannot check whether an agent is already running: {error}");
             }
             if was_member && !self.is_member() {
@@ -66,6 +71,10 @@ impl Supervisor {
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
+    }
+
+    fn joined_arguments(&self) -> OsString {
+        self.arguments.join(OsStr::new(" "))
     }
 
     /// Has joined, and has not left.
@@ -98,6 +107,7 @@ impl Supervisor {
     fn spawn(&self, with_token: bool) -> Result<Child, Failure> {
         let mut command = Command::new(&self.program);
         command.arg("agent").args(&self.arguments).stdout(Stdio::null()).process_group(0);
+        command.env(ARGUMENTS_VARIABLE, self.joined_arguments());
         // Who supervises the server hears of the server: this agent is looked after here.
         for variable in SUPERVISORS {
             command.env_remove(variable);
@@ -110,8 +120,16 @@ impl Supervisor {
     }
 }
 
-/// Returns when no agent has this data directory; at once if none has.
-async fn other_agent_ended(data_dir: &Path) -> io::Result<()> {
+/// Whether `environ`, in the format of `/proc/PID/environ`, is that of an agent that a server started with other
+/// arguments.
+fn is_outdated(environ: &[u8], arguments: &OsStr) -> bool {
+    let prefix = format!("{ARGUMENTS_VARIABLE}=");
+    let recorded = environ.split(|byte| *byte == 0).find_map(|entry| entry.strip_prefix(prefix.as_bytes()));
+    recorded.is_some_and(|recorded| recorded != arguments.as_bytes())
+}
+
+/// Returns when no agent has this data directory. Stops an agent that a server started with other `arguments`.
+async fn other_agent_ended(data_dir: &Path, arguments: &OsStr) -> io::Result<()> {
     let path = data_dir.join(LOCK_FILE);
     let file = match File::open(&path) {
         Ok(file) => file,
@@ -124,7 +142,17 @@ async fn other_agent_ended(data_dir: &Path) -> io::Result<()> {
         Err((_, error)) => return Err(error.into()),
     };
     let pid = std::fs::read_to_string(&path).unwrap_or_default();
-    tracing::info!("the local agent is already running (process {}); keeping it", pid.trim());
+    let outdated = pid.trim().parse::<i32>().ok().filter(|pid| {
+        std::fs::read(format!("/proc/{pid}/environ")).is_ok_and(|environ| is_outdated(&environ, arguments))
+    });
+    if let Some(pid) = outdated {
+        tracing::info!("the options of the local agent (process {pid}) have changed; restarting it");
+        if let Err(error) = kill(Pid::from_raw(pid), Signal::SIGTERM) {
+            tracing::warn!("cannot stop the local agent, so it keeps its old options: {error}");
+        }
+    } else {
+        tracing::info!("the local agent is already running (process {}); keeping it", pid.trim());
+    }
     // A lock is granted the moment its holder dies, whoever its parent was.
     let waited = tokio::task::spawn_blocking(move || Flock::lock(file, FlockArg::LockShared).map(drop)).await;
     tracing::warn!("the local agent has exited");
@@ -141,12 +169,37 @@ mod tests {
         folder
     }
 
+    #[test]
+    fn only_an_agent_that_a_server_started_with_other_options_is_restarted() {
+        let environ = format!("HOME=/root\0{ARGUMENTS_VARIABLE}=--name h1\0TERM=dumb\0");
+        assert!(!is_outdated(environ.as_bytes(), OsStr::new("--name h1")));
+        assert!(is_outdated(environ.as_bytes(), OsStr::new("--name h1 --xdp off")));
+        assert!(!is_outdated(b"HOME=/root\0", OsStr::new("--name h1 --xdp off")));
+    }
+
+    #[tokio::test]
+    async fn an_agent_with_other_options_is_asked_to_stop() {
+        use std::os::unix::process::ExitStatusExt;
+        use tokio::io::AsyncReadExt;
+
+        let folder = folder("outdated");
+        let script = format!("exec 9>{LOCK_FILE}; flock 9; echo $$ >&9; echo; read line");
+        let mut command = Command::new("sh");
+        command.args(["-c", &script]).current_dir(&folder).env(ARGUMENTS_VARIABLE, "--xdp auto");
+        let mut agent = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell");
+        agent.stdout.take().expect("a pipe").read_u8().await.expect("it has the lock");
+        let ended = other_agent_ended(&folder, OsStr::new("--xdp off"));
+        tokio::time::timeout(Duration::from_secs(60), ended).await.expect("it has ended").expect("the lock is free");
+        assert_eq!(agent.wait().await.expect("a status").signal(), Some(Signal::SIGTERM as i32));
+        std::fs::remove_dir_all(&folder).expect("removed");
+    }
+
     #[tokio::test]
     async fn without_another_agent_there_is_nothing_to_wait_for() {
         let folder = folder("free");
-        other_agent_ended(&folder).await.expect("no lock file yet");
+        other_agent_ended(&folder, OsStr::new("")).await.expect("no lock file yet");
         std::fs::write(folder.join(LOCK_FILE), "7\n").expect("written");
-        other_agent_ended(&folder).await.expect("nobody holds it");
+        other_agent_ended(&folder, OsStr::new("")).await.expect("nobody holds it");
         std::fs::remove_dir_all(&folder).expect("removed");
     }
 
@@ -157,7 +210,7 @@ mod tests {
         let held = Flock::lock(file, FlockArg::LockExclusive).expect("free");
         let waiting = tokio::spawn({
             let folder = folder.clone();
-            async move { other_agent_ended(&folder).await }
+            async move { other_agent_ended(&folder, OsStr::new("")).await }
         });
         assert!(
             tokio::time::timeout(Duration::from_millis(50), async {
