@@ -28,11 +28,14 @@ pub(super) async fn promote(data_dir: &Path, order: &PromoteOrder) -> Result<i32
         child.wait_with_output().await
     };
     let output = ended.await.map_err(|error| format!("cannot run `remuda promote-host`: {error}"))?;
+    let text = String::from_utf8_lossy(&output.stderr);
     if output.status.success() {
         tracing::info!("started a server on this host");
+        for line in text.lines() {
+            tracing::warn!("{line}");
+        }
         return Ok(0);
     }
-    let text = String::from_utf8_lossy(&output.stderr);
     let error = text.split_once("error: ").map_or(&*text, |(_, error)| error);
     Err(error.lines().map(str::trim).collect::<Vec<_>>().join("; "))
 }

@@ -1,6 +1,6 @@
 //! `remuda promote-host`: the agent runs this to start a server on its host. The token is on standard input.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::OpenOptions;
 use std::net::{IpAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -18,6 +18,7 @@ use super::systemd::{AGENT, SERVER};
 use super::{env_file, host, init};
 use crate::client::connection::{DEFAULT_DATA_DIR, INIT_FILE};
 use crate::command::local::{membership, server};
+use crate::common::escape::errln;
 use crate::common::failure::{Context, Failure, Outcome};
 use crate::common::forwarded::flag;
 
@@ -64,6 +65,11 @@ pub async fn run(args: Args) -> Outcome {
         start_service(&data_dir, &agent_dir, &words)?;
     } else {
         start_process(&data_dir, &words).await?;
+        let command = words.join(OsStr::new(" "));
+        errln!(
+            "systemd does not run this agent, so nothing restarts the new server; supervise `remuda server {}`",
+            command.to_string_lossy()
+        );
     }
     Ok(ExitCode::SUCCESS)
 }
