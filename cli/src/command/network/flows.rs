@@ -17,8 +17,8 @@ pub const EXAMPLES: &str = "Examples:
   remuda flows -o json | jq -r '.[] | select(.idle_s > 60) | .client'
   remuda flows --local                      query this host's agent directly, without the server
 
-A flow from an external client to a published port is tracked on the backend's host. A flow to a VIP is listed only
-if it is translated per packet; connections that are translated at the socket have no conntrack entry.";
+A flow from an external client to a published port is tracked on the backend's host. Flows between containers are
+listed too, except those of unconnected UDP sockets.";
 
 #[derive(clap::Args)]
 pub struct Args {
