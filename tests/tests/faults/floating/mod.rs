@@ -1,6 +1,7 @@
 //! A floating address through the failure of its holder, its holder's agent and the server.
 
 mod bird;
+mod blocks;
 mod ipv6;
 mod lease;
 mod ports;
