@@ -1,17 +1,18 @@
 import js from "@eslint/js";
 import hooks from "eslint-plugin-react-hooks";
+import { defineConfig } from "eslint/config";
 import typescript from "typescript-eslint";
 
 const MARKUP = "Text from the fleet must never become markup. Render it as a React child.";
 
-export default typescript.config(
+export default defineConfig(
   { ignores: ["dist", "generated"] },
   js.configs.recommended,
   {
     files: ["src/**/*.{ts,tsx}"],
-    extends: [typescript.configs.recommendedTypeChecked, hooks.configs["recommended-latest"]],
+    extends: [typescript.configs.recommendedTypeChecked, hooks.configs.flat.recommended],
     languageOptions: {
-      parserOptions: { projectService: true, tsconfigRootDir: new URL(".", import.meta.url).pathname },
+      parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname },
     },
     rules: {
       "max-lines": ["error", 400],

@@ -73,6 +73,7 @@ export function Shell() {
   const [isFinding, setFinding] = useState(false);
   useFindShortcut(setFinding);
   useEffect(() => {
+    // eslint-disable-next-line react-hooks/set-state-in-effect -- It runs once for each navigation.
     setMenuOpen(false);
     scrollTo(0, 0);
   }, [pathname]);

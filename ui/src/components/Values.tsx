@@ -16,6 +16,7 @@ export function Time({ time }: { time: string | null | undefined }) {
   if (!time) return <span className="muted">–</span>;
   return (
     <time dateTime={time} title={new Date(time).toLocaleString()}>
+      {/* eslint-disable-next-line react-hooks/purity -- The last tick can be a minute old, and older than `time`. */}
       {relativeTime(time, Date.now())}
     </time>
   );

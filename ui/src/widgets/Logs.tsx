@@ -19,6 +19,7 @@ const SOURCE_COLORS = 6;
 function useLog(url: string, hasSources: boolean) {
   const [log, setLog] = useState<{ lines: LogLine[]; end?: string }>({ lines: [] });
   const [attempt, setAttempt] = useState(0);
+  // eslint-disable-next-line react-hooks/set-state-in-effect -- It runs only when another log is selected.
   useEffect(() => setLog({ lines: [] }), [url]);
   useEffect(() => {
     const stop = new AbortController();
@@ -85,6 +86,7 @@ export function Logs({ of, name, picker }: { of: string; name: string; picker?: 
   const url = withParams(`${of}/logs`, { follow: true, tail: TAIL_LINES, timestamps: true });
   const { lines, end, reconnect } = useLog(url, !of.startsWith("/v1/containers/"));
   const [paused, setPaused] = useState<LogLine[] | null>(null);
+  // eslint-disable-next-line react-hooks/set-state-in-effect -- It runs only when another log is selected.
   useEffect(() => setPaused(null), [url]);
   const shown = (paused ?? lines).filter((line) => matches(`${line.source} ${line.text}`, filter));
 

@@ -66,6 +66,7 @@ export function EdgePanel({ edge, select, close }: { edge: MapEdge; select: Sele
           "Last attempt":
             idle != null &&
             edge.from !== CLIENTS &&
+            // eslint-disable-next-line react-hooks/purity -- Only the difference of the two times is displayed.
             relativeTime(new Date(Date.now() - 1000 * idle).toISOString(), Date.now()),
         }}
       />

@@ -156,6 +156,7 @@ export default function MapPage() {
   const [timelines, setTimelines] = useState<Timelines>({});
   const { data, dataUpdatedAt } = read;
   useEffect(() => {
+    // eslint-disable-next-line react-hooks/set-state-in-effect -- Each response adds one sample.
     if (data) setTimelines((before) => extendTimelines(before, data));
   }, [data, dataUpdatedAt]);
   const actions = (

@@ -1,6 +1,6 @@
 // Positions of nodes and edges. dagre ranks and orders them, and this module draws the curves.
 
-import dagre from "@dagrejs/dagre";
+import dagre, { type EdgeLabel, type GraphLabel, type NodeLabel } from "@dagrejs/dagre";
 import type { MapNode, ServiceMap } from "../../api/types";
 import { edgeId, isRollingOut } from "./model";
 
@@ -113,7 +113,7 @@ function placeAnchors(anchors: Anchor[], cards: Map<string, Box>, isVertical: bo
 }
 
 function placeConnected({ nodes, edges, isVertical }: Topology): Layout {
-  const graph = new dagre.graphlib.Graph();
+  const graph = new dagre.graphlib.Graph<GraphLabel, NodeLabel, EdgeLabel>();
   graph.setGraph({
     rankdir: isVertical ? "TB" : "LR",
     nodesep: isVertical ? 12 : 52,
@@ -134,11 +134,12 @@ function placeConnected({ nodes, edges, isVertical }: Topology): Layout {
   }
   for (const [, from, to] of between) graph.setEdge(from, to, { width: 76, height: 22, labelpos: "c" });
   dagre.layout(graph);
+  const placed = (id: string) => graph.node(id) as Box;
 
   const { width = 0, height = 0 } = graph.graph();
   const layout: Layout = { width, height, cards: new Map(), edges: new Map(), forks: new Map(), restY: null };
   for (const [id, lanes] of nodes) {
-    const [cell, space] = [graph.node(id), before(id, lanes)];
+    const [cell, space] = [placed(id), before(id, lanes)];
     const card = {
       x: cell.x - cell.width / 2 + space.x,
       y: cell.y - cell.height / 2 + space.y,
@@ -161,7 +162,7 @@ function placeConnected({ nodes, edges, isVertical }: Topology): Layout {
     const label = { x: routed.x, y: routed.y };
     const inner = routed.points.slice(1, -1);
     const axis = isVertical ? "y" : "x";
-    const isForward = graph.node(from)[axis] < graph.node(to)[axis];
+    const isForward = placed(from)[axis] < placed(to)[axis];
     const junction = isForward ? layout.forks.get(to)?.at : undefined;
     const [start, end] = [{ ...label }, junction ?? { ...label }];
     anchors.push({ card: from, isFar: isForward, toward: inner[0] ?? label, at: start });
