@@ -7,7 +7,7 @@ import { useEffect, useRef } from "react";
 import { openSocket } from "../api/client";
 import { themeValue } from "../util/theme";
 import { path } from "../util/url";
-import { strictDocument } from "./strictDocument";
+import { withStrictDocument } from "./strictDocument";
 
 const [STDIN, STDOUT, STDERR, EXIT, RESIZE, ERROR] = [0, 1, 2, 3, 4, 5];
 /** Well below the server's limit for one message. */
@@ -61,9 +61,7 @@ export default function Terminal({ container, onEnd }: Props) {
   const screen = useRef<HTMLDivElement>(null);
   useEffect(() => {
     const parent = screen.current!;
-    const { standIn, release } = strictDocument();
     const terminal = new Xterm({
-      documentOverride: standIn,
       fontFamily: themeValue("--mono"),
       fontSize: 13,
       cursorBlink: true,
@@ -81,7 +79,7 @@ export default function Terminal({ container, onEnd }: Props) {
     terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
     const fit = new FitAddon();
     terminal.loadAddon(fit);
-    terminal.open(parent);
+    const release = withStrictDocument(() => terminal.open(parent));
     fit.fit();
     const resizes = new ResizeObserver(() => fit.fit());
     resizes.observe(parent);

@@ -1,5 +1,5 @@
 // xterm.js styles itself with <style> elements and style attributes, which the content security policy forbids. The
-// policy allows the CSS object model, so this stand-in for `document` routes both through it.
+// policy allows the CSS object model, so this module routes both through it.
 
 function styleStandIn(sheets: CSSStyleSheet[]): HTMLElement {
   const sheet = new CSSStyleSheet();
@@ -15,22 +15,21 @@ function setAttribute(this: HTMLElement, name: string, value: string) {
   else HTMLElement.prototype.setAttribute.call(this, name, value);
 }
 
-/** `release` undoes all of it. */
-export function strictDocument(): { standIn: Document; release: () => void } {
+/** Runs `open`, in which xterm.js creates all of its <style> elements. The returned function removes the styles. */
+export function withStrictDocument(open: () => void): () => void {
   const sheets: CSSStyleSheet[] = [];
-  const createElement = (tag: string) => (tag === "style" ? styleStandIn(sheets) : document.createElement(tag));
-  // The cells of a row are created without the stand-in, and get 24-bit colours in a style attribute.
+  const createElement = document.createElement.bind(document);
+  // The cells of a row are created later, and get 24-bit colours in a style attribute.
   HTMLSpanElement.prototype.setAttribute = setAttribute;
-  const standIn = new Proxy(document, {
-    get(target, property): unknown {
-      if (property === "createElement") return createElement;
-      const value: unknown = Reflect.get(target, property);
-      return typeof value === "function" ? value.bind(target) : value;
-    },
-  });
-  const release = () => {
+  // The option `documentOverride` is not enough, because the scrollbar of xterm.js 6.0 ignores it.
+  document.createElement = (tag: string) => (tag === "style" ? styleStandIn(sheets) : createElement(tag));
+  try {
+    open();
+  } finally {
+    Reflect.deleteProperty(document, "createElement");
+  }
+  return () => {
     Reflect.deleteProperty(HTMLSpanElement.prototype, "setAttribute");
     document.adoptedStyleSheets = document.adoptedStyleSheets.filter((sheet) => !sheets.includes(sheet));
   };
-  return { standIn, release };
 }
