@@ -1,5 +1,5 @@
 import { CircleAlert, SearchX } from "lucide-react";
-import { useRouteError } from "react-router-dom";
+import { useRouteError } from "react-router";
 import { Button, LinkButton } from "../components/Button";
 import { Card, Page } from "../components/Page";
 import { Empty } from "../components/States";

@@ -1,7 +1,7 @@
 // A dialog that jumps to a page, stack, service or host by name.
 
 import { useState, type KeyboardEvent } from "react";
-import { useNavigate } from "react-router-dom";
+import { useNavigate } from "react-router";
 import { useApi } from "../api/query";
 import { useCan } from "../api/session";
 import type { Host, Service, Stack } from "../api/types";
@@ -40,7 +40,7 @@ export function QuickFind({ sections, onClose }: { sections: Target[]; onClose: 
 
   const open = (target?: Target) => {
     if (!target) return;
-    navigate(target.to);
+    void navigate(target.to);
     onClose();
   };
   const onKeyDown = (event: KeyboardEvent) => {

@@ -18,7 +18,7 @@ import {
   X,
 } from "lucide-react";
 import { Suspense, useEffect, useState } from "react";
-import { Link, NavLink, Outlet, useLocation } from "react-router-dom";
+import { Link, NavLink, Outlet, useLocation } from "react-router";
 import { environment, environmentUrl } from "../api/environment";
 import { useLiveUpdates, type Connection } from "../api/live";
 import { grantOf, useCan, useSession } from "../api/session";

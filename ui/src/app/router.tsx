@@ -1,5 +1,5 @@
 import { lazy } from "react";
-import { createBrowserRouter, Navigate, useLocation } from "react-router-dom";
+import { createBrowserRouter, Navigate, useLocation } from "react-router";
 import { basePath } from "../api/environment";
 import { AccountPage } from "../pages/account/AccountPage";
 import { AdminPage } from "../pages/admin/AdminPage";
@@ -53,14 +53,5 @@ const pages = [
 
 export const router = createBrowserRouter(
   [{ element: <App />, errorElement: <CrashPage />, children: [{ errorElement: <CrashPage />, children: pages }] }],
-  {
-    basename: basePath,
-    future: {
-      v7_fetcherPersist: true,
-      v7_normalizeFormMethod: true,
-      v7_partialHydration: true,
-      v7_relativeSplatPath: true,
-      v7_skipActionErrorRevalidation: true,
-    },
-  },
+  { basename: basePath },
 );

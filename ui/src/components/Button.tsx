@@ -1,6 +1,6 @@
 import { LoaderCircle, type LucideIcon } from "lucide-react";
 import type { ButtonHTMLAttributes, ReactNode } from "react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 
 export interface ButtonLook {
   variant?: "default" | "primary" | "danger" | "ghost";

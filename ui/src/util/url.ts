@@ -1,4 +1,4 @@
-import { useLocation, useNavigate } from "react-router-dom";
+import { useLocation, useNavigate } from "react-router";
 
 /** A template tag that escapes each value as one path segment. */
 export function path(parts: TemplateStringsArray, ...values: (string | number)[]): string {
@@ -24,7 +24,7 @@ export function useParam(name: string, fallback = ""): [string, (value: string) 
     const params = new URLSearchParams(window.location.search);
     if (value === fallback) params.delete(name);
     else params.set(name, value);
-    navigate({ search: params.toString() }, { replace: true });
+    void navigate({ search: params.toString() }, { replace: true });
   };
   return [new URLSearchParams(search).get(name) ?? fallback, set];
 }

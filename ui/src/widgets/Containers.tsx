@@ -1,6 +1,6 @@
 import { Box, RotateCw, ScrollText, SquareTerminal } from "lucide-react";
 import type { ReactNode } from "react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { api } from "../api/client";
 import { useApi } from "../api/query";
 import { useCan } from "../api/session";

@@ -1,5 +1,5 @@
 import { Copy } from "lucide-react";
-import { useLocation } from "react-router-dom";
+import { useLocation } from "react-router";
 import { withParams } from "../api/client";
 import { useCan } from "../api/session";
 import type { StatusProblem } from "../api/types";

@@ -1,5 +1,5 @@
 import { useState } from "react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";

@@ -1,5 +1,5 @@
 import { CircleArrowUp, Store } from "lucide-react";
-import { Link, Navigate, useParams } from "react-router-dom";
+import { Link, Navigate, useParams } from "react-router";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { CatalogEntry, CatalogStack } from "../../api/types";

@@ -2,7 +2,7 @@
 
 import { SearchX } from "lucide-react";
 import { useState, type FormEvent } from "react";
-import { useNavigate, useParams } from "react-router-dom";
+import { useNavigate, useParams } from "react-router";
 import { api, ApiError } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
@@ -79,7 +79,7 @@ function EntryForm({ shown: { entry, version, questions }, installed, entered, o
   };
   const apply = async () => {
     await submit({ check_plan: plan?.plan_digest });
-    navigate(path`/stacks/${stack}`);
+    void navigate(path`/stacks/${stack}`);
   };
   const fieldErrors = review.error instanceof ApiError ? review.error.errors : [];
   const versions = installed ? [installed.version, ...installed.upgrades] : entry.versions;

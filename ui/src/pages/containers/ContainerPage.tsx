@@ -1,4 +1,4 @@
-import { Link, Navigate, useParams } from "react-router-dom";
+import { Link, Navigate, useParams } from "react-router";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Container, Service } from "../../api/types";

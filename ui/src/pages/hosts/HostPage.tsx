@@ -1,6 +1,6 @@
 import { ShieldCheck, Tag, Trash2 } from "lucide-react";
 import { useState } from "react";
-import { Link, Navigate, useNavigate, useParams } from "react-router-dom";
+import { Link, Navigate, useNavigate, useParams } from "react-router";
 import { api, withParams } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
@@ -119,7 +119,7 @@ function Management({ host: { name, labels, state } }: { host: Host }) {
   const remove = async (typed: string) => {
     if (typed !== name) throw new Error(`Type ${name} to confirm.`);
     await api.delete(withParams(path`/v1/hosts/${name}`, { dead: state === "dead" }));
-    navigate("/hosts");
+    void navigate("/hosts");
   };
   return (
     <>

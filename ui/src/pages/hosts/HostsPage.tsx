@@ -1,4 +1,4 @@
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Container, Host, UsageRow } from "../../api/types";

@@ -1,7 +1,7 @@
 // The details of a node: its load, the progress of a rollout, its replicas and its edges.
 
 import { ArrowLeft, ArrowRight } from "lucide-react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import type { MapEdge, MapLoad, MapNode } from "../../api/types";
 import { Badge, StateBadge } from "../../components/Badge";
 import { LinkButton } from "../../components/Button";

@@ -1,4 +1,4 @@
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { api } from "../../api/client";
 import { currentData, useApi } from "../../api/query";
 import { useCan } from "../../api/session";

@@ -1,7 +1,7 @@
 // Denied connections, the current rules, and the rules that observed traffic suggests.
 
 import { useState } from "react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { currentData, useApi } from "../../api/query";
 import { useCan } from "../../api/session";
 import type { Connection, Connections, ListedRule, PolicyMode, PolicyOverview, Stack } from "../../api/types";

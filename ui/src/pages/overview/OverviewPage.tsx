@@ -1,6 +1,6 @@
 // The start page. It reads the fleet's summary, whose size does not grow with the fleet.
 
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { environment } from "../../api/environment";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";

@@ -1,6 +1,6 @@
 import { CircleAlert, CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
 import { useState } from "react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import type { FleetStatus, StatusProblem } from "../../api/types";
 import { Badge } from "../../components/Badge";
 import { Card } from "../../components/Page";

@@ -2,7 +2,7 @@
 
 import { Plus, Trash2 } from "lucide-react";
 import { useRef, useState, type FormEvent } from "react";
-import { useNavigate } from "react-router-dom";
+import { useNavigate } from "react-router";
 import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import type { Service, ServiceSpec, StackApplied } from "../../api/types";
@@ -74,7 +74,7 @@ function Review({
   const navigate = useNavigate();
   const apply = async (cause: string) => {
     await api.patch(serviceApi(service), { ...patch, cause, check_plan: plan.plan_digest });
-    navigate(servicePage(`${service.stack}/${service.name}`));
+    void navigate(servicePage(`${service.stack}/${service.name}`));
   };
   return (
     <FormDialog

@@ -1,5 +1,5 @@
 import { Waypoints } from "lucide-react";
-import { Navigate, useParams } from "react-router-dom";
+import { Navigate, useParams } from "react-router";
 import { withParams } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";

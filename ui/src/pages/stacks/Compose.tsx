@@ -1,7 +1,7 @@
 // Edits a stack's Compose files, shows the plan and applies it.
 
 import { useEffect, useMemo, useRef, useState, type ReactNode, type RefObject } from "react";
-import { useBlocker, useNavigate } from "react-router-dom";
+import { useBlocker, useNavigate } from "react-router";
 import { api, withParams } from "../../api/client";
 import { useCan } from "../../api/session";
 import type { ComposePlan } from "../../api/types";
@@ -61,7 +61,7 @@ export function Compose({ original, actions }: { original: Draft; actions?: Reac
     });
     isApplied.current = true;
     remove();
-    navigate(path`/stacks/${stack}`);
+    void navigate(path`/stacks/${stack}`);
   };
   const buttons = canDeploy ? (
     <>

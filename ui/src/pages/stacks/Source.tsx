@@ -1,7 +1,7 @@
 // Opens a stack's stored files in the editor, and shows how the running stack differs from them.
 
 import { useMemo } from "react";
-import { Link, useSearchParams } from "react-router-dom";
+import { Link, useSearchParams } from "react-router";
 import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import { useCan } from "../../api/session";

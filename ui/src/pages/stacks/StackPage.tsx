@@ -1,5 +1,5 @@
 import { CircleArrowUp, Trash2, Waypoints } from "lucide-react";
-import { Link, Navigate, useNavigate, useParams } from "react-router-dom";
+import { Link, Navigate, useNavigate, useParams } from "react-router";
 import { api, withParams } from "../../api/client";
 import { currentData, useApi } from "../../api/query";
 import { useCan } from "../../api/session";
@@ -92,7 +92,7 @@ function RemoveStack({ name }: { name: string }) {
   const remove = async (typed: string) => {
     if (typed !== name) throw new Error(`Type ${name} to confirm.`);
     await api.delete(path`/v1/stacks/${name}`);
-    navigate("/stacks");
+    void navigate("/stacks");
   };
   return (
     <DialogButton

@@ -1,4 +1,4 @@
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { currentData, useApi } from "../../api/query";
 import type { CatalogStack, FleetStatus, Stack } from "../../api/types";
 import { Badge } from "../../components/Badge";

@@ -2,7 +2,7 @@
 
 import { Undo2 } from "lucide-react";
 import { useState } from "react";
-import { useNavigate } from "react-router-dom";
+import { useNavigate } from "react-router";
 import { api } from "../../api/client";
 import type { StackApplied } from "../../api/types";
 import { FormDialog } from "../../components/Action";
@@ -19,7 +19,7 @@ export function UndoStack({ name }: { name: string }) {
   const undo = async () => {
     await api.post(url, { check_index: review?.plan?.index });
     // An open editor would keep the stack as it was, and report the rollback as a conflict.
-    navigate(path`/stacks/${name}`);
+    void navigate(path`/stacks/${name}`);
   };
   const open = () => {
     setBusy(true);

@@ -1,7 +1,7 @@
 // Parts of the stack list that the overview also shows.
 
 import { Layers, Plus, Store } from "lucide-react";
-import { Link } from "react-router-dom";
+import { Link } from "react-router";
 import { useCan } from "../../api/session";
 import type { Stack } from "../../api/types";
 import { LinkButton } from "../../components/Button";
