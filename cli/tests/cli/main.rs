@@ -4,6 +4,7 @@
 mod common;
 mod config;
 mod context;
+mod removal;
 mod scripted;
 mod swarm;
 mod usage;

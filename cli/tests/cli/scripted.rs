@@ -18,6 +18,8 @@ pub enum Reply {
     Stream(&'static str, bool),
     /// The connection is closed without a response.
     Hangup,
+    /// The connection stays open without a response, until the client closes it.
+    Silence,
 }
 
 #[derive(Default)]
@@ -100,6 +102,7 @@ fn serve(stream: StreamOwned<ServerConnection, TcpStream>, script: &Mutex<Script
             (200, format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n{text}\r\n{end}", text.len()))
         }
         Reply::Hangup => return Ok(()),
+        Reply::Silence => return reader.read_to_end(&mut Vec::new()).map(drop),
     };
     let stream = reader.get_mut();
     write!(stream, "HTTP/1.1 {status} Scripted\r\nconnection: close\r\n{rest}")?;

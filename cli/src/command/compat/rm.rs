@@ -34,10 +34,10 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     let paths = if services.is_empty() { Vec::new() } else { service::resolve(&services, client).await? };
     down::announce(&stacks, &paths, args.confirm, client).await?;
     if !services.is_empty() {
-        service::remove(&services, args.follow, client).await?;
+        let code = service::remove(&services, args.follow, client).await?;
+        if code != ExitCode::SUCCESS {
+            return Ok(code);
+        }
     }
-    for stack in stacks {
-        down::remove(&stack, args.follow, client).await?;
-    }
-    Ok(ExitCode::SUCCESS)
+    down::remove_all(&stacks, args.follow, client).await
 }

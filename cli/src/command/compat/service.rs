@@ -153,7 +153,7 @@ async fn containers(typed: &[String], options: &TaskOptions, client: &Client) ->
 async fn inspect_all(typed: Vec<String>, client: &Client) -> Outcome {
     for name in typed {
         let (stack, service) = name::find_service(client, &name).await?;
-        inspect::run(inspect::Args { name: format!("{stack}/{service}") }, client).await?;
+        let _ = inspect::run(inspect::Args { name: format!("{stack}/{service}") }, client).await?;
     }
     Ok(ExitCode::SUCCESS)
 }

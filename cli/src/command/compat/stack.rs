@@ -1,7 +1,6 @@
 //! `remuda stack …`: stacks in the words of Docker Swarm.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use remuda_api::resource::{Service, Stack};
 use remuda_compose::Dialect;
@@ -163,10 +162,7 @@ pub async fn run(command: Command, connection: &ConnectionArgs) -> Outcome {
 /// One after the other; the first that cannot be removed ends it.
 async fn remove(args: RmArgs, client: &Client) -> Outcome {
     down::announce(&args.stacks, &[], args.confirm, client).await?;
-    for stack in &args.stacks {
-        down::remove(stack, args.follow, client).await?;
-    }
-    Ok(ExitCode::SUCCESS)
+    down::remove_all(&args.stacks, args.follow, client).await
 }
 
 impl DeployArgs {

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use remuda_api::resource::Stack;
 
@@ -78,6 +79,17 @@ pub async fn announce(
     let paths = services.iter().map(|(stack, service)| format!("{stack}/{service}"));
     let question = format!("Remove {}?", paths.chain(stacks.iter().cloned()).collect::<Vec<_>>().join(", "));
     confirm.check(impact::of_removal(client, stacks, services).await, &question).map(drop)
+}
+
+/// Removes one stack after the other. A failure or Ctrl-C leaves the remaining ones.
+pub async fn remove_all(stacks: &[String], follow: Follow, client: &Client) -> Outcome {
+    for stack in stacks {
+        let code = remove(stack, follow, client).await?;
+        if code != ExitCode::SUCCESS {
+            return Ok(code);
+        }
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Removes a stack without asking.

@@ -110,7 +110,7 @@ pub async fn run(args: Args, ask: Ask, client: &Client) -> Outcome {
         Err(failure) => {
             // Two things went wrong: the first to be said is what became of those that were changed.
             if let Err(other) = outcome {
-                other.report();
+                let _ = other.report();
             }
             Err(failure)
         }

@@ -142,11 +142,11 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
     let restarted = recreate(&client, &spec, &recreated, &mut applied).await;
     show(&applied, &args)?;
     restarted?;
-    let Some(counting) = counting else { return told(&applied, None, &args) };
+    let Some(counting) = counting else { return told(&applied, None, &args).map(|()| ExitCode::SUCCESS) };
     let goal = Goal {
         // Pruned services must be gone too, so the whole stack is followed then.
         aim: Aim::Services {
-            scope: Scope { stack: stack.clone(), services: Some(services).filter(|_| !args.prune) },
+            scope: Scope { stack: stack.clone(), services: (!args.prune).then_some(services) },
             want: Want::Deployed,
             generation: if applied.changes.is_empty() { 0 } else { applied.generation },
         },
@@ -372,7 +372,7 @@ fn show(applied: &StackApplied, args: &Args) -> Result<(), Failure> {
 }
 
 /// What clients noticed of it. For programs that is all there is: an array as the plan's, with `requests`.
-fn told(applied: &StackApplied, counted: Option<Counted>, args: &Args) -> Outcome {
+fn told(applied: &StackApplied, counted: Option<Counted>, args: &Args) -> Result<(), Failure> {
     let changed = applied.services.iter().filter(|change| change.action.is_any()).map(|change| change.service.as_str());
     let counted = counted.map(|counted| counted.of(changed));
     if args.output == Format::Json {
@@ -383,7 +383,7 @@ fn told(applied: &StackApplied, counted: Option<Counted>, args: &Args) -> Outcom
     } else if let Some(counted) = counted {
         out(&counted.text("during the change"))?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 #[derive(Serialize)]
