@@ -51,7 +51,7 @@ fn run() -> io::Result<()> {
             let why = error.to_string();
             println!("cargo::warning=building without the web UI: {}", why.lines().next().unwrap_or_default());
             println!(
-                "cargo::warning=to include it, install Node.js 18 or later and npm, and build with {REQUIRED_ENV}=1"
+                "cargo::warning=to include it, install Node.js 26 or later and npm, and build with {REQUIRED_ENV}=1"
             );
             Vec::new()
         }

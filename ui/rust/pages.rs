@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use crate::{Files, INDEX, headers};
 
 const HOW_TO_ADD: &str = "<p>The API and the <code>remuda</code> command work without it. \
-    To add it, build it in a checkout of the same version, on any machine with Node.js 18 or later and npm:</p>
+    To add it, build it in a checkout of the same version, on any machine with Node.js 26 or later and npm:</p>
 <pre>cd ui &amp;&amp; npm ci &amp;&amp; npm run build</pre>
 <p>Copy <code>ui/dist</code> to each server, for example to <code>/usr/local/share/remuda/ui</code>, \
     and restart the server with this variable in its environment:</p>

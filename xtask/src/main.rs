@@ -18,6 +18,7 @@ mod dist;
 mod fuzz;
 mod lab;
 mod libtest;
+mod node;
 mod release_check;
 mod setup;
 mod stages;
@@ -87,6 +88,8 @@ fn main() -> ExitCode {
     // SAFETY: no handler is installed, and no other thread runs yet.
     let _ =
         unsafe { nix::sys::signal::signal(nix::sys::signal::Signal::SIGPIPE, nix::sys::signal::SigHandler::SigDfl) };
+    // SAFETY: no other thread runs yet.
+    unsafe { std::env::set_var("PATH", node::path()) };
     let done = match Xtask::parse().command {
         Command::BuildEbpf(args) => build_ebpf::run(&args),
         Command::Demo(args) => demo::run(&args),

@@ -1,7 +1,7 @@
 //! What a bare Debian 12 lacks for lab, demo, tests and benches: installed once, each with its reason.
 
 use crate::apt::{self, Package};
-use crate::cargo;
+use crate::{cargo, node};
 use anyhow::{Context, Result, bail};
 use nix::mount::{MsFlags, mount};
 use remuda_lab::{conda, debian};
@@ -24,6 +24,10 @@ pub fn etcd() -> Result<()> {
 /// The lab, and the real software of the example stack.
 pub fn demo() -> Result<()> {
     lab()?;
+    // The demo works without the web UI.
+    if let Err(error) = node::install() {
+        eprintln!("warning: {error:#}");
+    }
     apt::install(&demo_packages())
 }
 
@@ -55,17 +59,17 @@ pub fn unit() -> Result<()> {
         Package::new("samba-ad-provision", "/usr/share/samba/setup", "login tests: the domain's schema"),
         Package::new("samba-dsdb-modules", "/usr/share/doc/samba-dsdb-modules", "login tests: the domain's database"),
         Package::new("samba-vfs-modules", "/usr/share/doc/samba-vfs-modules", "login tests: creating the domain"),
-        Package::new("npm", "npm", "login tests: an OpenID Connect provider"),
         Package::new("dnsutils", "dig", "DNS tests"),
         Package::new("mandoc", "mandoc", "checking the manual pages"),
     ])?;
     conda::PEERS.install()?;
+    node::install()?;
     oidc_provider()
 }
 
-/// Installs npm, and the locked packages of the web UI, which its checks and the browser tests need.
+/// Installs Node.js, and the locked packages of the web UI, which its checks and the browser tests need.
 pub fn web_ui_tools() -> Result<()> {
-    apt::install(&[Package::new("npm", "npm", "building the web UI")])?;
+    node::install()?;
     let installed = cargo::at("ui/node_modules/.installed-lock.json");
     let lock = fs::read(cargo::at("ui/package-lock.json"))?;
     if fs::read(&installed).is_ok_and(|installed| installed == lock) {
@@ -180,7 +184,6 @@ fn demo_packages() -> Vec<Package> {
         Package::new("nginx-light", "nginx", "the example stack's web service"),
         Package::new("redis-server", "redis-server", "the example stack's store"),
         Package::new("curl", "curl", "fetching a page from the outside"),
-        Package::new("npm", "npm", "building the web UI"),
     ]
 }
 
@@ -209,7 +212,6 @@ fn test_packages() -> Vec<Package> {
         Package::new("hey", "hey", "DNS tests: Go's client"),
         Package::new("ldnsutils", "drill", "DNS tests: a client"),
         Package::new("haproxy", "haproxy", "DNS tests: a client"),
-        Package::new("nodejs", "node", "DNS tests: a client"),
         Package::new("musl-tools", "musl-gcc", "DNS tests: a client, as images made from Alpine have it"),
         Package::new(
             "python3-pycares",

@@ -38,6 +38,14 @@ pub const NEWEST_RESTIC: Prefix = Prefix {
     needed_for: "backups with the newest restic",
 };
 
+/// Used only if the installed Node.js is missing or too old.
+pub const NODE: Prefix = Prefix {
+    dir: "/var/cache/remuda/node",
+    packages: &["nodejs=26"],
+    programs: &["node", "npm"],
+    needed_for: "building and testing the web UI",
+};
+
 impl Prefix {
     /// `PATH`, followed by the directory that [`Prefix::install`] fills.
     pub fn path(&self) -> OsString {

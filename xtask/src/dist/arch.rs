@@ -43,7 +43,7 @@ impl Arch {
         toolchain::find()?;
         let mut build = cargo::cargo(&["build", "--release", "--locked", "--package", "remuda-cli"]);
         if std::env::var_os("REMUDA_UI_DIST").is_none() {
-            apt::install(&[Package::new("npm", "npm", "building the web UI")])?;
+            crate::node::install()?;
         }
         build.env("REMUDA_UI_REQUIRED", "1");
         if cargo::has_uncommitted_changes().unwrap_or(false) {
