@@ -139,7 +139,7 @@ async fn read(store: &dyn Store) -> Result<(u64, Log), StoreError> {
 
 /// The log in a backup: one line of JSON per entry.
 pub(crate) fn to_lines(entries: &[Arc<AuditEntry>]) -> Vec<u8> {
-    entries.iter().flat_map(|entry| encode(entry).into_iter().chain([b'\n'])).collect()
+    entries.iter().flat_map(|entry| encode(entry).into_iter().chain(*b"\n")).collect()
 }
 
 /// The contents of a store with the entries of [`to_lines`].

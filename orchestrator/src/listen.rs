@@ -50,7 +50,7 @@ pub fn tls(ca: &Ca, advertise: std::net::Ipv4Addr) -> anyhow::Result<Arc<ServerC
 /// As [`tls`], with a certificate that is also valid for these DNS names and addresses.
 pub fn tls_with_names(ca: &Ca, advertise: std::net::Ipv4Addr, names: &[String]) -> anyhow::Result<Arc<ServerConfig>> {
     let (certificate, key) = ca.server_with_names(advertise, names)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(remuda_tls::provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(NodeVerifier::new(ca.certificate())?)
@@ -63,7 +63,7 @@ pub fn tls_with_names(ca: &Ca, advertise: std::net::Ipv4Addr, names: &[String]) 
 /// As [`tls_with_names`], but the certificate and the trusted CAs follow a rotation of `ca`.
 pub fn rotating_tls(ca: Arc<Ca>, advertise: impl Into<IpAddr>, names: &[String]) -> anyhow::Result<Arc<ServerConfig>> {
     let tls = Arc::new(ServerTls::new(ca, advertise, names)?);
-    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(remuda_tls::provider()))
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(tls.clone())
         .with_cert_resolver(tls);

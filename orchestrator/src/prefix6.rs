@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use ipnetwork::Ipv6Network;
-use rand::RngCore;
+use rand::Rng;
 use remuda_api::link::HostFacts;
 use remuda_api::tunnel::family;
 use remuda_decide::state::State;

@@ -21,7 +21,7 @@ impl Loaded {
         // The parser's error can quote the key.
         let key =
             PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).map_err(|_| "the key is not valid PEM")?;
-        let key = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider());
+        let key = CertifiedKey::from_der(chain, key, &remuda_tls::provider());
         let key = key.map_err(|error| format!("the key cannot be used with the chain: {error}"))?;
         Ok(Loaded { hosts: certificate.hosts, is_default: certificate.is_default, key: Arc::new(key) })
     }

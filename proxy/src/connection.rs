@@ -72,7 +72,7 @@ struct Target {
 
 impl Tls {
     pub(crate) fn new(shared: Arc<Shared>) -> Result<Tls, rustls::Error> {
-        let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ServerConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
         let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
         let mut config = builder.with_cert_resolver(Arc::new(Resolver(shared)));
         config.ticketer = rustls::crypto::ring::Ticketer::new()?;

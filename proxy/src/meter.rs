@@ -37,7 +37,7 @@ impl Meter {
         let began_ns = boot_ns();
         let epoch = epoch(began_ns);
         let more = |word| Some(if counts(word, epoch) { word + 1 } else { u64::from(epoch) << 32 | 1 });
-        let _ = self.open[epoch as usize & 1].fetch_update(Relaxed, Relaxed, more);
+        let _ = self.open[epoch as usize & 1].try_update(Relaxed, Relaxed, more);
         self.add([1, 0, 0, 0, 0].into());
         OpenRequest { meter: self, began_ns }
     }
@@ -68,7 +68,7 @@ impl Drop for OpenRequest<'_> {
     fn drop(&mut self) {
         let epoch = epoch(self.began_ns);
         let fewer = |word| counts(word, epoch).then(|| word - 1);
-        let _ = self.meter.open[epoch as usize & 1].fetch_update(Relaxed, Relaxed, fewer);
+        let _ = self.meter.open[epoch as usize & 1].try_update(Relaxed, Relaxed, fewer);
     }
 }
 

@@ -130,7 +130,7 @@ fn wire(netlink: &mut Netlink, config: &HostConfig) -> Result<(Device, Device), 
         // udev replaces the MAC address of a device that was created without one.
         let peer = LinkUnspec::new_with_name(HOST_PEER).address(GATEWAY_MAC.bytes().to_vec()).build();
         let pair = LinkVeth::new(HOST_DEVICE, HOST_PEER).address(mac.to_vec()).mtu(config.endpoint_mtu.into());
-        let pair = pair.set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
+        let pair = pair.set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)])).build();
         netlink.create(pair).attempt(|| "create the veth pair remuda0 and remuda0p")?;
     }
     for (name, mac) in [(HOST_PEER, GATEWAY_MAC.bytes()), (HOST_DEVICE, mac)] {

@@ -18,6 +18,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::Ipv4Addr;
 
+use libc::NETLINK_ROUTE;
 use netlink_packet_route::link::{
     InfoData, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage, LinkXdp, XdpAttached,
 };
@@ -27,9 +28,10 @@ use netlink_packet_route::neighbour::{
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
+    Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
+    NetlinkPayload,
 };
-use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use rtnetlink::sys::{Socket, SocketAddr};
 use rtnetlink::{LinkUnspec, RouteMessageBuilder};
 
 use crate::error::{Attempt, KernelError};
@@ -83,7 +85,7 @@ pub struct NextHop {
 impl Netlink {
     /// Opens the socket in the calling thread's namespace.
     pub fn open() -> io::Result<Netlink> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
         Ok(Netlink { socket, sequence: 0 })
@@ -149,7 +151,7 @@ impl Netlink {
         interface: u32,
         source: Option<Ipv4Addr>,
     ) -> io::Result<()> {
-        let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
+        let mut route = RouteMessageBuilder::<Ipv4Addr>::new_static()
             .destination_prefix(destination.0, destination.1)
             .gateway(gateway)
             .output_interface(interface)
@@ -167,7 +169,7 @@ impl Netlink {
 
     /// Routes of the main table that we made, with their destinations.
     pub(crate) fn our_routes(&mut self) -> io::Result<Vec<((Ipv4Addr, u8), RouteMessage)>> {
-        let query = RouteMessageBuilder::<Ipv4Addr>::new().build();
+        let query = RouteMessageBuilder::<Ipv4Addr>::new_static().build();
         let answer = self.request(RouteNetlinkMessage::GetRoute(query), NLM_F_DUMP)?;
         let mut found = Vec::new();
         for message in answer {
@@ -182,7 +184,7 @@ impl Netlink {
 
     /// Where the kernel would send a packet to `destination` now.
     pub fn next_hop(&mut self, destination: Ipv4Addr) -> io::Result<NextHop> {
-        let query = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(destination, 32).build();
+        let query = RouteMessageBuilder::<Ipv4Addr>::new_static().destination_prefix(destination, 32).build();
         let answer = self.request(RouteNetlinkMessage::GetRoute(query), 0)?;
         let mut hop = NextHop { interface: 0, address: destination };
         for message in answer {
@@ -220,13 +222,13 @@ impl Netlink {
 
     /// A neighbour the kernel resolves and keeps fresh by itself (NTF_EXT_MANAGED, Linux 5.16).
     pub(crate) fn add_managed_neighbour(&mut self, hop: NextHop) -> io::Result<()> {
-        let mut message = neighbour(hop.interface, hop.address, NeighbourState::None);
+        let mut message = neighbour(hop.interface, hop.address, NeighbourState::empty());
         message.attributes.push(NeighbourAttribute::ExtFlags(NeighbourExtFlags::Managed));
         self.order(RouteNetlinkMessage::NewNeighbour(message), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     pub(crate) fn delete_neighbour(&mut self, hop: NextHop) -> io::Result<()> {
-        let message = neighbour(hop.interface, hop.address, NeighbourState::None);
+        let message = neighbour(hop.interface, hop.address, NeighbourState::empty());
         ignoring(&[libc::ENOENT], self.order(RouteNetlinkMessage::DelNeighbour(message), 0))
     }
 
@@ -240,9 +242,8 @@ impl Netlink {
         let mut message = NetlinkMessage::from(payload);
         message.header.flags = NLM_F_REQUEST | flags;
         message.header.sequence_number = self.sequence;
-        message.finalize();
-        let mut bytes = vec![0; message.buffer_len()];
-        message.serialize(&mut bytes);
+        let mut bytes = Vec::new();
+        message.emit(&mut bytes).map_err(io::Error::other)?;
         self.socket.send(&bytes, 0)?;
         self.collect(flags & (NLM_F_ACK | NLM_F_DUMP) != 0)
     }
@@ -261,7 +262,7 @@ impl Netlink {
                     continue;
                 }
                 match message.payload {
-                    NetlinkPayload::Error(e) if e.code.is_some() => return Err(e.to_io()),
+                    NetlinkPayload::Error(e) if !e.is_ack() => return Err(e.to_io()),
                     NetlinkPayload::Error(_) | NetlinkPayload::Done(_) => return Ok(answers),
                     NetlinkPayload::InnerMessage(inner) => answers.push(inner),
                     _ => {}
@@ -297,8 +298,9 @@ fn as_device(message: RouteNetlinkMessage) -> Option<Device> {
 
 /// Where it is and its MAC, if the kernel would send to it without asking first.
 fn as_neighbour(neighbour: &NeighbourMessage) -> Option<(NextHop, [u8; 6])> {
-    use NeighbourState::{Delay, Permanent, Probe, Reachable, Stale};
-    if ![Reachable, Stale, Delay, Probe, Permanent].contains(&neighbour.header.state) {
+    use NeighbourState as State;
+    if ![State::Reachable, State::Stale, State::Delay, State::Probe, State::Permanent].contains(&neighbour.header.state)
+    {
         return None;
     }
     let (mut address, mut mac) = (None, None);

@@ -89,7 +89,7 @@ fn sample(candidates: &[Candidate]) -> Vec<Candidate> {
         networks.entry(candidate.network).or_default().push(*candidate);
     }
     let mut random = rand::rng();
-    let chosen = networks.values().choose_multiple(&mut random, NETWORKS_MAX);
+    let chosen = networks.values().sample(&mut random, NETWORKS_MAX);
     chosen.into_iter().filter_map(|members| members.choose(&mut random).copied()).collect()
 }
 

@@ -137,7 +137,7 @@ impl FleetKey {
         if digits.len() != 2 * key.len() {
             return None;
         }
-        for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in key.iter_mut().zip(digits.as_chunks::<2>().0) {
             let digit = |at: usize| char::from(pair[at]).to_digit(16);
             *byte = (digit(0)? << 4 | digit(1)?) as u8;
         }

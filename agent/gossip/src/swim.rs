@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut};
 use foca::{Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification, Runtime, Timer};
-use rand_for_foca::{SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::StdRng};
 
 use super::seal::Refusal;
 

@@ -69,7 +69,7 @@ async fn first_bytes<const N: usize>(address: SocketAddrV4, request: &[u8]) -> i
 }
 
 fn client_hello(address: SocketAddrV4) -> io::Result<Vec<u8>> {
-    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = rustls::ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let config = builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
     let name = ServerName::IpAddress((*address.ip()).into());

@@ -27,7 +27,6 @@ mod tests {
     use std::sync::Arc;
 
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-    use rustls::crypto::ring;
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 
@@ -61,7 +60,7 @@ mod tests {
         let (ours, theirs) = (fleet(), fleet());
         let (leaf, key) = theirs.server("remuda-server");
         let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-        let server = rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let server = rustls::ServerConfig::builder_with_provider(Arc::new(remuda_tls::provider()))
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_no_client_auth()

@@ -74,7 +74,7 @@ async fn request(target: &Target) -> Fallible<()> {
 
 /// The request carries no credentials, and the site may have a private authority.
 fn connector() -> Fallible<TlsConnector> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
     let builder = builder.with_safe_default_protocol_versions()?.dangerous();
     let builder = builder.with_custom_certificate_verifier(Arc::new(remuda_tls::AcceptAny::default()));
     Ok(Arc::new(builder.with_no_client_auth()).into())

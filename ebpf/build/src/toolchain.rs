@@ -11,8 +11,8 @@ use std::{env, fs};
 /// Debian's `rustc-web`, which Debian keeps newer than the rest of the distribution.
 pub const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 const LINKER_VERSION: &str = "0.13.0";
-/// The workspace's `rust-version`.
-const OLDEST_RUST: (u32, u32) = (1, 95);
+/// The `rust-version` of the crates that are compiled for BPF.
+const OLDEST_RUST: (u32, u32) = (1, 96);
 /// The LLVM major versions that this bpf-linker supports.
 const LINKER_LLVM: RangeInclusive<u32> = 21..=23;
 

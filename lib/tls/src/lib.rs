@@ -29,9 +29,15 @@ pub enum Trust {
     Roots(Arc<RootCertStore>),
 }
 
+/// The cryptography of all of Remuda's TLS. It has no post-quantum key exchange.
+pub fn provider() -> CryptoProvider {
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, would add a second library of ciphers beside ring")]
+    ring::default_provider()
+}
+
 /// Starts a client configuration that accepts only the servers of `trust`.
 pub fn client(trust: Trust) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier { trust, provider })))
 }

@@ -44,7 +44,7 @@ async fn errors(trust: Trust, server: &CertifiedKey) -> Vec<String> {
     let connector = TlsConnector::from(Arc::new(client(trust).unwrap().with_no_client_auth()));
     let mut errors = Vec::new();
     for version in [&TLS12, &TLS13] {
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = rustls::ServerConfig::builder_with_provider(Arc::new(crate::provider()))
             .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rand::RngCore;
+use rand::Rng;
 use remuda_api::link::{Frame, FrameKind, Order, OrderKind};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Status, Streaming};

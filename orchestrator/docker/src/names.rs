@@ -21,7 +21,7 @@ const ID_LEN_BYTES: usize = 25;
 const NUMBER_LEN_BYTES: usize = 8;
 
 pub(crate) fn hashed(text: &str) -> String {
-    let mut id = format!("{:x}", Sha256::digest(text));
+    let mut id = hex::encode(Sha256::digest(text));
     id.truncate(ID_LEN_BYTES);
     id
 }
@@ -32,7 +32,7 @@ pub(crate) fn id(kind: &str, name: &str) -> String {
 
 /// As long as Docker's, because clients cut it to 12 characters.
 pub(crate) fn container_id(task_id: &str) -> String {
-    format!("{:x}", Sha256::digest(format!("container {task_id}")))
+    hex::encode(Sha256::digest(format!("container {task_id}")))
 }
 
 pub(crate) fn is_full_id(text: &str) -> bool {

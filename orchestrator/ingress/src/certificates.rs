@@ -50,7 +50,7 @@ pub fn record(name: &str, chain_pem: &str, key_pem: &[u8], cipher: &dyn Cipher) 
         not_after_ms: milliseconds(leaf.validity().not_after),
         ..Certificate::default()
     };
-    match CertifiedKey::from_der(chain.clone(), key, &rustls::crypto::ring::default_provider()) {
+    match CertifiedKey::from_der(chain.clone(), key, &remuda_tls::provider()) {
         Ok(_) => Ok(record),
         Err(rustls::Error::InconsistentKeys(_)) => Err("the key does not belong to the first certificate".into()),
         Err(error) => Err(format!("the certificate or key cannot be used: {error}")),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use argon2::password_hash::{PasswordHash, SaltString};
+use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use http::StatusCode;
 use remuda_api::blob::Content;
@@ -71,8 +71,8 @@ impl Hasher {
 /// Returns `expected` if the password matches it. Without one, returns a new hash.
 fn compute(password: &str, expected: Option<Content>) -> Option<Content> {
     let Some(expected) = expected else {
-        let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>()).ok()?;
-        let hash = Argon2::default().hash_password(password.as_bytes(), &salt).ok()?;
+        let salt = rand::random::<[u8; 16]>();
+        let hash = Argon2::default().hash_password_with_salt(password.as_bytes(), &salt).ok()?;
         return Some(Content(hash.to_string().into_bytes()));
     };
     let parsed = PasswordHash::new(std::str::from_utf8(&expected.0).ok()?).ok()?;

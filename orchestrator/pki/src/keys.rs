@@ -230,7 +230,7 @@ mod key_rotation {
     fn verifies_server(root: &CertificateDer<'static>, ca: &Ca) -> bool {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(root.clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(remuda_tls::provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
         let (leaf, _) = ca.server(Ipv4Addr::LOCALHOST).unwrap();
         let name = SERVER_NAME.try_into().unwrap();

@@ -18,7 +18,7 @@ impl Ca {
     pub fn client_tls(&self) -> Result<ClientConfig, Error> {
         let mut roots = RootCertStore::empty();
         self.keys().trusted.iter().try_for_each(|ca| roots.add(ca.clone()))?;
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
         Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
     }
 }
@@ -43,7 +43,7 @@ impl ServerTls {
 fn issue(keys: &Keys, advertise: IpAddr, names: &[String]) -> anyhow::Result<(u64, Arc<CertifiedKey>)> {
     let (certificate, key) = Ca::issue_server(keys, advertise, names)?;
     let chain = std::iter::once(certificate).chain(keys.chain.iter().cloned()).collect();
-    Ok((keys.step(), Arc::new(CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider())?)))
+    Ok((keys.step(), Arc::new(CertifiedKey::from_der(chain, key, &remuda_tls::provider())?)))
 }
 
 impl ResolvesServerCert for ServerTls {

@@ -64,7 +64,7 @@ impl NodeVerifier {
     ) -> Result<Arc<NodeVerifier>, Error> {
         let mut roots = RootCertStore::empty();
         cas.into_iter().try_for_each(|ca| roots.add(ca.clone()))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(remuda_tls::provider());
         let strict = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
             .allow_unauthenticated()
             .build()

@@ -41,7 +41,7 @@ impl Resolver {
         }
         let key = PrivateKeyDer::from_pem_slice(certificates::key_pem(key, record, &fleet.vault)?.as_bytes()).ok()?;
         let chain = CertificateDer::pem_slice_iter(record.chain_pem.as_bytes()).collect::<Result<_, _>>().ok()?;
-        let certified = Arc::new(CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).ok()?);
+        let certified = Arc::new(CertifiedKey::from_der(chain, key, &remuda_tls::provider()).ok()?);
         parsed.retain(|_, (origin, _)| origin.strong_count() > 0);
         parsed.insert(name.to_owned(), (Arc::downgrade(record), certified.clone()));
         Some(certified)

@@ -46,7 +46,7 @@ pub(crate) async fn post(vault: &Vault, name: &str, notifier: &Notifier, message
 
 /// It follows no redirects, and uses the proxy in `HTTPS_PROXY` or `HTTP_PROXY` unless the URL is on this host.
 fn client(url: &Url) -> Result<reqwest::Client> {
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let tls = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
     let tls = match (tls.with_safe_default_protocol_versions()?, url.scheme()) {
         (tls, "https") => tls.with_native_roots().context("cannot load the system's CA certificates")?,
         (tls, _) => tls.with_root_certificates(RootCertStore::empty()),

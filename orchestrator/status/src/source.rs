@@ -77,7 +77,7 @@ pub fn store_as(state: &mut State, spec: &StackSpec, source: StackSource, author
     }
     let json = serde_json::to_vec(&record).expect("a source and a spec can be written as JSON");
     let Some(stack) = state.stacks.get_mut(&spec.name).map(Arc::make_mut) else { return };
-    let compressed = lz4_flex::compress_prepend_size(&json);
+    let compressed = lz4_flex::block::compress_prepend_size(&json);
     stack.encrypted_source = Some(cipher.encrypt(&Stack::source_label(&spec.name), &compressed));
     if previous.is_none_or(|previous| !texts(&previous.source).eq(texts(&record.source))) {
         stack.generation = state.revision;
@@ -127,7 +127,7 @@ pub fn show_to(state: &State, stack: &str, reader: &Reader, cipher: &dyn Cipher)
 fn read(state: &State, stack: &str, cipher: &dyn Cipher) -> Option<Record> {
     let compressed =
         cipher.decrypt(&Stack::source_label(stack), state.stacks.get(stack)?.encrypted_source.as_ref()?)?;
-    serde_json::from_slice(&lz4_flex::decompress_size_prepended(&compressed).ok()?).ok()
+    serde_json::from_slice(&lz4_flex::block::decompress_size_prepended(&compressed).ok()?).ok()
 }
 
 #[cfg(test)]
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_source_of_release_0_2_0_has_no_author() {
         let json = br##"{"source": {"text": "# hunter2"}, "deployed": {"name": "shop", "services": {}}}"##;
-        let encrypted_source = Some(Content(lz4_flex::compress_prepend_size(json)));
+        let encrypted_source = Some(Content(lz4_flex::block::compress_prepend_size(json)));
         let mut state = State::default();
         state
             .stacks

@@ -101,7 +101,7 @@ impl Vault {
     /// Bytes that only [`Vault::open_bytes`] of the same name gives back.
     pub fn seal_bytes(&self, name: &str, bytes: &[u8]) -> Content {
         let mut nonce = [0; NONCE_LEN];
-        rand::RngCore::fill_bytes(&mut rand::rng(), &mut nonce);
+        rand::Rng::fill_bytes(&mut rand::rng(), &mut nonce);
         let mut sealed = bytes.to_vec();
         let tag = self.keys().current.sealing.seal_in_place_separate_tag(
             Nonce::assume_unique_for_key(nonce),

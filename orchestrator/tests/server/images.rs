@@ -10,7 +10,7 @@ use crate::common::{Api, Fleet, facts, server_stream, unary};
 const PATH: &str = "/v1/images/localhost%2Fapp";
 
 fn digest(content: &[u8]) -> String {
-    format!("sha256:{:x}", Sha256::digest(content))
+    format!("sha256:{}", hex::encode(Sha256::digest(content)))
 }
 
 fn blob(content: &[u8]) -> Value {

@@ -140,7 +140,12 @@ pub async fn exec(
     use rustls::pki_types::pem::PemObject;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(rustls::pki_types::CertificateDer::from_pem_slice(fleet.ca().as_bytes()).expect("a CA")).expect("a CA");
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let builder = rustls::ClientConfig::builder_with_provider(remuda_tls::provider().into());
+    let config = builder
+        .with_safe_default_protocol_versions()
+        .expect("TLS versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let stream = tokio::net::TcpStream::connect(fleet.address()).await.expect("a connection");
     let name = rustls::pki_types::ServerName::try_from("localhost").expect("a name");
     let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));

@@ -31,7 +31,7 @@ pub(crate) struct Connector {
 
 impl Trust<'_> {
     pub(crate) fn new(source: &BackendTls) -> Result<Trust<'_>, String> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let builder = match &source.ca_pem {
             _ if source.insecure_skip_verify => {

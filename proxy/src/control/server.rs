@@ -54,7 +54,7 @@ impl Controller {
 
     pub(crate) async fn serve(self: Arc<Self>, socket: UnixListener) {
         let own_uid = nix::unistd::geteuid().as_raw();
-        for id in 0.. {
+        for id in 0..=u64::MAX {
             match socket.accept().await {
                 Ok((stream, _)) if stream.peer_cred().is_ok_and(|peer| [0, own_uid].contains(&peer.uid())) => {
                     tokio::spawn(self.clone().answer(BufReader::new(stream), id));

@@ -123,7 +123,7 @@ impl Ingress {
     pub async fn tls(&self, name: &str, trusted: &Certificate, protocol: &str) -> io::Result<TlsStream<TcpStream>> {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(trusted.chain_pem.as_bytes()).unwrap()).unwrap();
-        let builder = rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let builder = rustls::ClientConfig::builder_with_provider(remuda_tls::provider().into());
         let mut config =
             builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];

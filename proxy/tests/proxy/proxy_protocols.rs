@@ -140,7 +140,7 @@ async fn a_websocket_outlives_its_route() {
 async fn one_port_passes_through_terminates_and_serves_https_by_name() {
     let (own, proxied) = (certificate("sni.test"), certificate("*.a.test"));
     let chain = vec![CertificateDer::from_pem_slice(own.chain_pem.as_bytes()).unwrap()];
-    let builder = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = rustls::ServerConfig::builder_with_provider(remuda_tls::provider().into());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = builder.with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap());
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));

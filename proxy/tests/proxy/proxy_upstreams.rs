@@ -17,7 +17,7 @@ use crate::fixture::*;
 
 fn acceptor(own: &Certificate) -> tokio_rustls::TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(own.chain_pem.as_bytes()).unwrap()];
-    let builder = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = rustls::ServerConfig::builder_with_provider(remuda_tls::provider().into());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = builder.with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap());
     Arc::new(config.unwrap()).into()

@@ -93,7 +93,7 @@ impl Tree<'_> {
     /// Like [`Tree::cached`], for the Debian release with the code name `suite`.
     pub fn cached_from(&self, suite: &str) -> Result<PathBuf> {
         let key = Sha256::digest(format!("{} {} {:?}", self.variant, self.architecture, self.packages));
-        let path = Path::new(CACHE).join(format!("{suite}-{key:.12x}"));
+        let path = Path::new(CACHE).join(format!("{suite}-{}", hex::encode(&key[..6])));
         if !path.exists() {
             let partial = path.with_extension(format!("partial-{}", std::process::id()));
             self.make_from(suite, &partial)?;

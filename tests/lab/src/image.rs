@@ -66,7 +66,7 @@ fn tar(files: &[(&str, u32, &[u8])]) -> Result<Vec<u8>> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    hex::encode(Sha256::digest(bytes))
 }
 
 /// The name that Docker and Debian give to this machine's architecture.

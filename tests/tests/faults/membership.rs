@@ -84,7 +84,7 @@ fn put(fleet: &HollowFleet, path: &str, body: &[u8]) -> Result<()> {
 
 /// Pushes an image with one layer, and returns the layer's path in a data directory.
 fn push(fleet: &HollowFleet, name: &str) -> String {
-    let digest = |content: &[u8]| format!("sha256:{:x}", Sha256::digest(content));
+    let digest = |content: &[u8]| format!("sha256:{}", hex::encode(Sha256::digest(content)));
     let layer = name.repeat(100_000).into_bytes();
     let config = json!({"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": [digest(&layer)]}});
     let [config, layer] = [config.to_string().into_bytes(), layer].map(|content| {

@@ -91,7 +91,8 @@ impl Arch {
             );
             cargo::run(Command::new("dpkg").args(["--add-architecture", self.debian()]), "this needs root")?;
             apt::install(&[Package::new("rustc-web", DEBIAN_RUSTC, why), std])?;
-            build.env("RUSTC", DEBIAN_RUSTC);
+            // It is older than the workspace requires. If it fails, add the target to the default compiler with rustup.
+            build.env("RUSTC", DEBIAN_RUSTC).arg("--ignore-rust-version");
         }
         let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
         build.args(["--target", &triple]).env(linker, gcc);

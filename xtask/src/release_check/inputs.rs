@@ -85,7 +85,7 @@ impl Inputs {
         for path in self.paths(step) {
             hash.update(format!("{} {path}\0", self.0[path].object));
         }
-        format!("{:x}", hash.finalize())
+        hex::encode(hash.finalize())
     }
 
     fn paths(&self, step: Step) -> BTreeSet<&String> {

@@ -84,7 +84,7 @@ pub(crate) fn xdp_context(packet: &[u8], ifindex: u32) -> [u8; XDP_MD_BYTES] {
     let (data, data_end, data_meta, rx_queue, egress_ifindex) = (0, packet.len() as u32, 0, 0, 0);
     let mut context = [0u8; XDP_MD_BYTES];
     let fields = [data, data_end, data_meta, ifindex, rx_queue, egress_ifindex];
-    context.chunks_exact_mut(4).zip(fields).for_each(|(to, field)| to.copy_from_slice(&field.to_ne_bytes()));
+    context.as_chunks_mut().0.iter_mut().zip(fields).for_each(|(to, field)| *to = field.to_ne_bytes());
     context
 }
 const XDP_MD_BYTES: usize = 24;

@@ -58,11 +58,10 @@ pub(crate) fn forget_udp(is_wanted: impl Fn(SocketAddrV4) -> bool) -> io::Result
 /// What `select` returns for the flows that match `request`.
 fn dump<T>(request: &[u8], select: impl Fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
     let socket = send(GET_FLOWS, NLM_F_DUMP, request)?;
-    let (mut flows, mut datagram) = (Vec::new(), Vec::with_capacity(DATAGRAM_BYTES));
+    let (mut flows, mut datagram) = (Vec::new(), vec![0; DATAGRAM_BYTES]);
     loop {
-        datagram.clear();
-        socket.recv(&mut datagram, 0)?;
-        for (kind, body) in messages(&datagram) {
+        let len = socket.recv(&mut datagram, 0)?;
+        for (kind, body) in messages(&datagram[..len]) {
             if ![libc::NLMSG_DONE, libc::NLMSG_ERROR].contains(&kind.into()) {
                 flows.extend(select(body));
                 continue;

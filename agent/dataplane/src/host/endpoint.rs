@@ -145,7 +145,7 @@ fn create_pair(netlink: &mut Netlink, plug: &Plug, netns: &Path, name: &str) -> 
         .build();
     inner.attributes.retain(|a| !matches!(a, LinkAttribute::IfAlias(_)));
     let pair = LinkVeth::new(name, INSIDE).address(GATEWAY_MAC.bytes().to_vec()).mtu(device_mtu(plug).into());
-    netlink.create(pair.set_info_data(InfoData::Veth(InfoVeth::Peer(inner))).build())
+    netlink.create(pair.set_info_data(InfoData::Veth(vec![InfoVeth::Peer(inner)])).build())
 }
 
 /// A pair left there by an endpoint before this one.

@@ -32,21 +32,21 @@ impl Netlink {
     }
 
     pub(crate) fn add_address(&mut self, interface: u32, ip: Ipv4Addr) -> io::Result<()> {
-        let message = AddressMessageBuilder::<Ipv4Addr>::new().index(interface).address(ip, 32).build();
+        let message = AddressMessageBuilder::<Ipv4Addr>::new().ifindex(interface).address(ip, 32).build();
         self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     /// Adds a point-to-point address, without a route to its peer.
     pub(crate) fn add_address_with_peer(&mut self, interface: u32, ip: Ipv4Addr, peer: Ipv4Addr) -> io::Result<()> {
-        let mut message = AddressMessageBuilder::<Ipv4Addr>::new().index(interface).build();
+        let mut message = AddressMessageBuilder::<Ipv4Addr>::new().ifindex(interface).build();
         message.header.prefix_len = 32;
-        let flags = AddressAttribute::Flags(AddressFlags::Noprefixroute);
+        let flags = AddressAttribute::Flags(AddressFlags::NoPrefixRoute);
         message.attributes = vec![AddressAttribute::Local(ip.into()), AddressAttribute::Address(peer.into()), flags];
         self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     pub(crate) fn delete_address(&mut self, interface: u32, ip: Ipv4Addr, prefix: u8) -> io::Result<()> {
-        let mut message = AddressMessageBuilder::<Ipv4Addr>::new().index(interface).address(ip, prefix).build();
+        let mut message = AddressMessageBuilder::<Ipv4Addr>::new().ifindex(interface).address(ip, prefix).build();
         // The local address alone also matches an address that has a peer.
         message.attributes.retain(|attribute| matches!(attribute, AddressAttribute::Local(_)));
         ignoring(&[libc::EADDRNOTAVAIL], self.order(RouteNetlinkMessage::DelAddress(message), 0))

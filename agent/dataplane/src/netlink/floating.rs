@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use netlink_packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo};
+use netlink_packet_route::address::{
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage, AddressProtocol,
+};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
@@ -61,8 +63,8 @@ impl Netlink {
     /// The gateway through which this interface reaches other networks, in the family of `ip`.
     pub fn router(&mut self, interface: u32, ip: IpAddr) -> io::Result<Option<IpAddr>> {
         let mut query = match ip {
-            IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(OFF_LINK4, 32).build(),
-            IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(OFF_LINK6, 128).build(),
+            IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new_static().destination_prefix(OFF_LINK4, 32).build(),
+            IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new_static().destination_prefix(OFF_LINK6, 128).build(),
         };
         query.attributes.push(RouteAttribute::Oif(interface));
         let gateway = |attribute: &RouteAttribute| match attribute {
@@ -86,13 +88,13 @@ pub(super) fn is_floating(address: &AddressMessage) -> bool {
 }
 
 fn new_address(interface: u32, ip: IpAddr, lifetime_s: Option<u32>) -> RouteNetlinkMessage {
-    let (mut message, mut lifetimes) = (message(interface, ip), CacheInfo::default());
+    let (mut message, mut lifetimes) = (message(interface, ip), AddressCacheInfo::default());
     let valid_s = lifetime_s.unwrap_or(u32::MAX);
     // A deprecated address is never the source of the host's own connections (RFC 6724).
     (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (if ip.is_ipv6() { 0 } else { valid_s }, valid_s);
     message.attributes.extend([MARK, METRIC_MARK, AddressAttribute::CacheInfo(lifetimes)]);
     if ip.is_ipv6() {
-        message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+        message.attributes.push(AddressAttribute::Flags(AddressFlags::NoDad | AddressFlags::NoPrefixRoute));
     }
     RouteNetlinkMessage::NewAddress(message)
 }

@@ -66,7 +66,7 @@ impl Netlink {
         let addresses = self.request(RouteNetlinkMessage::GetAddress(AddressMessage::default()), NLM_F_DUMP)?;
         let stable: Vec<(u32, StableAddress)> = addresses.iter().filter_map(stable_address).collect();
         let mut addresses: Vec<(u32, IpAddr)> = addresses.iter().filter_map(address).collect();
-        let all4 = self.all_routes(RouteMessageBuilder::<std::net::Ipv4Addr>::new().build())?;
+        let all4 = self.all_routes(RouteMessageBuilder::<std::net::Ipv4Addr>::new_static().build())?;
         for (index, ip) in all4.iter().filter_map(routed_address) {
             if addresses.iter().all(|(_, known)| *known != ip) {
                 addresses.push((index, ip));
@@ -83,7 +83,8 @@ impl Netlink {
             is_up: device.is_up,
         };
         let routes = host_routes(&all4, destination4);
-        let mut routes6 = host_routes(&self.all_routes(RouteMessageBuilder::<Ipv6Addr>::new().build())?, destination6);
+        let mut routes6 =
+            host_routes(&self.all_routes(RouteMessageBuilder::<Ipv6Addr>::new_static().build())?, destination6);
         // Every new veth gets a link-local route, which is no change of the host's networks.
         routes6.retain(|route| !route.destination.ip().is_unicast_link_local());
         Ok(Inventory { interfaces: devices.map(interface).collect(), routes, routes6 })
@@ -201,7 +202,7 @@ mod tests {
 
     #[test]
     fn an_ipv4_default_route_is_not_read_as_an_ipv6_one() {
-        assert_eq!(destination6(&RouteMessageBuilder::<std::net::Ipv4Addr>::new().build()), None);
-        assert_eq!(destination6(&RouteMessageBuilder::<Ipv6Addr>::new().build()), "::/0".parse().ok());
+        assert_eq!(destination6(&RouteMessageBuilder::<std::net::Ipv4Addr>::new_static().build()), None);
+        assert_eq!(destination6(&RouteMessageBuilder::<Ipv6Addr>::new_static().build()), "::/0".parse().ok());
     }
 }

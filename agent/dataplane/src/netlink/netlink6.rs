@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 
-use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo};
+use netlink_packet_route::address::{AddressAttribute, AddressCacheInfo, AddressHeaderFlags, AddressMessage};
 use netlink_packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
@@ -35,23 +35,23 @@ impl Netlink {
 
     /// Nobody else has it, so nobody is asked (no duplicate address detection).
     pub(crate) fn add_address6(&mut self, interface: u32, ip: Ipv6Addr) -> io::Result<()> {
-        let mut message = AddressMessageBuilder::<Ipv6Addr>::new().index(interface).address(ip, 128).build();
-        message.header.flags |= AddressHeaderFlags::Nodad;
+        let mut message = AddressMessageBuilder::<Ipv6Addr>::new().ifindex(interface).address(ip, 128).build();
+        message.header.flags |= AddressHeaderFlags::NoDad;
         self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     /// Like [`Netlink::add_address6`], but the kernel selects it as a source only for a route that names it.
     pub(crate) fn add_deprecated_address6(&mut self, interface: u32, ip: Ipv6Addr) -> io::Result<()> {
-        let mut message = AddressMessageBuilder::<Ipv6Addr>::new().index(interface).address(ip, 128).build();
-        message.header.flags |= AddressHeaderFlags::Nodad;
-        let mut lifetimes = CacheInfo::default();
+        let mut message = AddressMessageBuilder::<Ipv6Addr>::new().ifindex(interface).address(ip, 128).build();
+        message.header.flags |= AddressHeaderFlags::NoDad;
+        let mut lifetimes = AddressCacheInfo::default();
         (lifetimes.ifa_preferred, lifetimes.ifa_valid) = (0, u32::MAX);
         message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
         self.order(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     pub(crate) fn delete_address6(&mut self, interface: u32, ip: Ipv6Addr, prefix: u8) -> io::Result<()> {
-        let message = AddressMessageBuilder::<Ipv6Addr>::new().index(interface).address(ip, prefix).build();
+        let message = AddressMessageBuilder::<Ipv6Addr>::new().ifindex(interface).address(ip, prefix).build();
         ignoring(&[libc::EADDRNOTAVAIL], self.order(RouteNetlinkMessage::DelAddress(message), 0))
     }
 
@@ -63,7 +63,7 @@ impl Netlink {
         interface: u32,
         source: Option<Ipv6Addr>,
     ) -> io::Result<()> {
-        let mut route = RouteMessageBuilder::<Ipv6Addr>::new()
+        let mut route = RouteMessageBuilder::<Ipv6Addr>::new_static()
             .destination_prefix(destination.0, destination.1)
             .gateway(gateway)
             .output_interface(interface)
@@ -81,7 +81,7 @@ impl Netlink {
 
     /// v6 routes of the main table that we made, with their destinations.
     pub(crate) fn our_routes6(&mut self) -> io::Result<Vec<((Ipv6Addr, u8), RouteMessage)>> {
-        let query = RouteMessageBuilder::<Ipv6Addr>::new().build();
+        let query = RouteMessageBuilder::<Ipv6Addr>::new_static().build();
         let mut found = Vec::new();
         for message in self.request(RouteNetlinkMessage::GetRoute(query), NLM_F_DUMP)? {
             let RouteNetlinkMessage::NewRoute(route) = message else { continue };
@@ -102,7 +102,7 @@ impl Netlink {
 
     /// Would the kernel send a packet there, and not keep it?
     pub fn leads_out6(&mut self, destination: Ipv6Addr) -> io::Result<bool> {
-        let query = RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(destination, 128).build();
+        let query = RouteMessageBuilder::<Ipv6Addr>::new_static().destination_prefix(destination, 128).build();
         let answer = self.request(RouteNetlinkMessage::GetRoute(query), 0)?;
         let is_sent = |message: &RouteNetlinkMessage| matches!(message, RouteNetlinkMessage::NewRoute(route) if route.header.kind == RouteType::Unicast);
         Ok(answer.iter().any(is_sent))

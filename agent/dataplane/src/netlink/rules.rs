@@ -37,15 +37,15 @@ impl Netlink {
     /// Adds the route, or replaces the one to the same destination in its table.
     pub(crate) fn add_table_route(&mut self, route: TableRoute) -> io::Result<()> {
         let (network, prefix) = (route.destination.network(), route.destination.prefix());
-        let builder = RouteMessageBuilder::<IpAddr>::new().destination_prefix(network, prefix);
-        let builder = builder.and_then(|builder| match route.gateway {
-            Some(gateway) => Ok(builder.gateway(gateway)?.onlink()),
-            None => Ok(builder.scope(RouteScope::Link)),
-        });
-        let builder = builder.map_err(io::Error::other)?.output_interface(route.interface).table_id(route.table.into());
+        let builder = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(network, prefix);
+        let builder = match route.gateway {
+            Some(gateway) => builder.gateway(gateway).onlink(),
+            None => builder.scope(RouteScope::Link),
+        };
+        let builder = builder.output_interface(route.interface).table_id(route.table.into());
         let mut message = builder.protocol(RouteProtocol::from(ROUTE_PROTOCOL)).build();
         let metrics: Vec<_> =
-            route.mtu.map(RouteMetric::Mtu).into_iter().chain(route.mss.map(RouteMetric::Advmss)).collect();
+            route.mtu.map(RouteMetric::Mtu).into_iter().chain(route.mss.map(RouteMetric::AdvMss)).collect();
         if !metrics.is_empty() {
             message.attributes.push(RouteAttribute::Metrics(metrics));
         }

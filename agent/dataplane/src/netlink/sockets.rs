@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use rtnetlink::sys::{self, Socket, protocols::NETLINK_SOCK_DIAG};
+use libc::NETLINK_SOCK_DIAG;
+use rtnetlink::sys::{self, Socket};
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
@@ -93,7 +94,7 @@ fn port(id: &[u8; ID]) -> [u8; 2] {
 }
 
 pub(super) fn open() -> io::Result<Socket> {
-    let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+    let socket = Socket::new(NETLINK_SOCK_DIAG)?;
     socket.bind_auto()?;
     socket.connect(&sys::SocketAddr::new(0, 0))?;
     Ok(socket)

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use libc::NETLINK_ROUTE;
+use rtnetlink::sys::{Socket, SocketAddr};
 use tokio::io::unix::AsyncFd;
 
 use super::sockets::messages;
@@ -52,9 +53,9 @@ impl Watch {
     }
 
     fn open(groups: u32, kind: Option<u16>) -> io::Result<Watch> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind(&SocketAddr::new(0, groups))?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         // SAFETY: the socket is open, is always the same descriptor, and closes only when the AsyncFd drops it.
         let socket = unsafe { AsyncFd::register(socket) }.map_err(io::Error::from)?;
         Ok(Watch { socket, kind })

@@ -252,8 +252,10 @@ async fn invalid_options_are_rejected() {
     let service_cidr = "10.96.0.0/12".parse().ok();
     let pods = |cidr: &str| Options { cluster_cidr: vec![cidr.parse().unwrap()], service_cidr, ..options("n1") };
     let valid = pool_options("n1", 200, 201);
-    let pool =
-        |first: [u8; 4], last: [u8; 4]| Options { balancer_pool: vec![first.into()..=last.into()], ..valid.clone() };
+    let pool = |first: [u8; 4], last: [u8; 4]| Options {
+        balancer_pool: vec![std::ops::RangeInclusive::new(first.into(), last.into())],
+        ..valid.clone()
+    };
     for (options, expected) in [
         (options(""), "node name"),
         (pods("10.0.0.0/8"), "overlaps"),

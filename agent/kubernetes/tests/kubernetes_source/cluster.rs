@@ -30,8 +30,8 @@ pub fn options(node: &str) -> Options {
 
 /// The load balancer pool is 192.0.2.`first` to 192.0.2.`last`.
 pub fn pool_options(node: &str, first: u8, last: u8) -> Options {
-    let balancer_pool = vec![Ipv4Addr::new(192, 0, 2, first)..=Ipv4Addr::new(192, 0, 2, last)];
-    Options { balancer_pool, gossip_key: "ab".repeat(32), ..options(node) }
+    let range = Ipv4Addr::new(192, 0, 2, first)..=Ipv4Addr::new(192, 0, 2, last);
+    Options { balancer_pool: vec![range], gossip_key: "ab".repeat(32), ..options(node) }
 }
 
 impl Cluster {

@@ -73,7 +73,7 @@ impl Job {
         if !lives {
             let _place = self.shared.place().await;
             self.shared
-                .change(|docker| async move { docker.start_container(&id, None).await.map(|()| id) })
+                .change(|docker| async move { docker.start_container(&id, None).await.map(|_| id) })
                 .await
                 .map_err(Trouble::of("start the holder container"))?;
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error;
-use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
+use bollard::{API_DEFAULT_VERSION, Docker};
 use remuda_agent_model::action::UnitSpec;
 use remuda_api::link::{AnonymousVolume, DataSource, VolumeInventory};
 use remuda_sys::activation::{self, Daemon};
@@ -241,10 +241,9 @@ impl Engine {
 
     /// For what is streamed: the caller watches its time.
     pub(super) fn client(&self, limit: Duration) -> Result<Docker, EngineError> {
-        let (major_version, minor_version) = *self.api();
-        let version = ClientVersion { major_version, minor_version };
-        let socket = self.active_socket()?.to_string_lossy();
-        Docker::connect_with_unix(&socket, limit.as_secs(), &version).map_err(|error| self.error(error))
+        // These requests name no API version, so they also work before the engine's version is known.
+        let client = Docker::connect_with_host(&format!("unix://{}", self.active_socket()?.display()));
+        client.map(|client| client.with_timeout(limit)).map_err(|error| self.error(error))
     }
 
     /// In the engine's own words where it said any.

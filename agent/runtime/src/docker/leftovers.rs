@@ -134,9 +134,8 @@ pub async fn remove_holder_image(engine: &Engine) -> Result<(), EngineError> {
 
 async fn stop(engine: &Engine, container: &Leftover) -> Result<(), EngineError> {
     let options = Some(StopContainerOptions { signal: None, t: i32::try_from(container.grace_s).ok() });
-    ignore_missing(
-        engine.ask(CHANGE_LIMIT, |docker| async move { docker.stop_container(&container.id, options).await }).await,
-    )
+    let stopped = engine.ask(CHANGE_LIMIT, |docker| async move { docker.stop_container(&container.id, options).await });
+    ignore_missing(stopped.await.map(drop))
 }
 
 async fn delete(engine: &Engine, container: &Leftover) -> Result<(), EngineError> {

@@ -32,7 +32,7 @@ pub(super) fn copy_of(server_name: &str) -> Option<&str> {
 
 pub(super) fn client(grant: &Grant) -> Result<Arc<ClientConfig>> {
     let (key, verifier) = derive(grant)?;
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
     let builder = builder.with_protocol_versions(&[&rustls::version::TLS13])?;
     let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(key)))))
@@ -40,7 +40,7 @@ pub(super) fn client(grant: &Grant) -> Result<Arc<ClientConfig>> {
 
 pub(super) fn server(grant: &Grant) -> Result<Arc<ServerConfig>> {
     let (key, verifier) = derive(grant)?;
-    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
     let builder = builder.with_protocol_versions(&[&rustls::version::TLS13])?.with_client_cert_verifier(verifier);
     let mut config = builder.with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(key)));
     config.send_tls13_tickets = 0;

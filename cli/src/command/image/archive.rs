@@ -8,6 +8,7 @@ use std::io::{self, BufReader, Read, Seek};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
+use digest_io::IoWrapper;
 use remuda_api::image::{ImageBlob, ImageManifest};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -42,9 +43,12 @@ impl Archive {
                 links.insert(path.clone(), normalised(&path.with_file_name(&*target)));
                 continue;
             }
-            let (offset, mut hash) = (entry.raw_file_position(), Sha256::new());
+            let (offset, mut hash) = (entry.raw_file_position(), IoWrapper(Sha256::new()));
             let size_bytes = io::copy(&mut entry.by_ref(), &mut hash)?;
-            files.insert(path, (ImageBlob { digest: format!("sha256:{:x}", hash.finalize()), size_bytes }, offset));
+            files.insert(
+                path,
+                (ImageBlob { digest: format!("sha256:{}", hex::encode(hash.0.finalize())), size_bytes }, offset),
+            );
         }
         let find = |path: &Path| {
             let path = normalised(path);
@@ -94,7 +98,7 @@ mod tests {
     #[test]
     fn layers_are_found_by_path_and_through_links() {
         let archive = saved(r#"[{"Config":"blobs/sha256/1","Layers":["a/layer.tar","b/layer.tar"]}]"#).unwrap();
-        let base = ImageBlob { digest: format!("sha256:{:x}", Sha256::digest("base")), size_bytes: 4 };
+        let base = ImageBlob { digest: format!("sha256:{}", hex::encode(Sha256::digest("base"))), size_bytes: 4 };
         assert_eq!((archive.manifest.config.size_bytes, &archive.manifest.layers), (2, &vec![base.clone(); 2]));
         let mut content = [0; 4];
         archive.file.read_exact_at(&mut content, archive.offsets[&base.digest]).unwrap();

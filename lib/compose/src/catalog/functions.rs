@@ -39,7 +39,7 @@ pub(super) const FUNCTIONS: &[(&str, Func)] = &[
     ("toString", |args| texts(args).map(|[text]| text.into())),
     ("b64enc", |args| texts(args).map(|[text]| STANDARD.encode(text).into())),
     ("b64dec", |args| texts(args).and_then(|[text]| decode(&text))),
-    ("sha256sum", |args| texts(args).map(|[text]| format!("{:x}", Sha256::digest(text)).into())),
+    ("sha256sum", |args| texts(args).map(|[text]| hex::encode(Sha256::digest(text)).into())),
     ("default", |args| {
         Ok(args.iter().take(2).rfind(|value| !is_empty(value)).or(args.first()).cloned().unwrap_or(Value::Nil))
     }),

@@ -37,18 +37,18 @@ fn written_in(text: &str) -> Option<String> {
     let (mut depth, mut is_key, mut is_name) = (0, true, false);
     let found = events::for_each(text, |event, _| {
         match event {
-            Event::SequenceStart(..) if depth == 0 => return Break(None),
-            Event::MappingStart(..) | Event::SequenceStart(..) if depth >= NESTING_MAX => return Break(None),
-            Event::MappingStart(..) | Event::SequenceStart(..) => {
+            Event::SequenceStart { .. } if depth == 0 => return Break(None),
+            Event::MappingStart { .. } | Event::SequenceStart { .. } if depth >= NESTING_MAX => return Break(None),
+            Event::MappingStart { .. } | Event::SequenceStart { .. } => {
                 depth += 1;
                 return Continue(());
             }
-            Event::MappingEnd | Event::SequenceEnd => depth -= 1,
-            Event::Scalar(key, ..) if depth == 1 && is_key => is_name = key == "name",
-            Event::Scalar(value, style, ..) if depth == 1 && is_name => {
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => depth -= 1,
+            Event::Scalar { value: key, .. } if depth == 1 && is_key => is_name = key == "name",
+            Event::Scalar { value, style, .. } if depth == 1 && is_name => {
                 return Break(Some(value.into_owned()).filter(|value| !parse::is_null(value, style)));
             }
-            Event::Scalar(..) | Event::Alias(_) => {}
+            Event::Scalar { .. } | Event::Alias { .. } => {}
             _ => return Continue(()),
         }
         // A key or a value of the outermost map ends here.

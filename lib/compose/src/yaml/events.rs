@@ -34,7 +34,7 @@ pub(crate) fn for_each<B>(
                 break;
             };
             received += 1;
-            if let Event::Scalar(value, ..) = &mut event
+            if let Event::Scalar { value, .. } = &mut event
                 && dashes.contains(&span.start.index())
             {
                 *value = Cow::Borrowed("-");

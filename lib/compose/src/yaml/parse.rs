@@ -95,9 +95,9 @@ impl<'t> Builder<'t> {
     fn event(&mut self, event: Event, span: ScanSpan, context: &mut Context) -> Result<(), Stop> {
         let span = self.span(span);
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 // The lines of a block scalar are text, and it begins with them.
-                if !matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) {
+                if !matches!(style, ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. }) {
                     self.check_tab(span, context);
                 }
                 let value = self.scalar(&text, style, tag.as_deref(), span, context);
@@ -107,14 +107,14 @@ impl<'t> Builder<'t> {
                 self.add(Rc::new(node), anchor, context);
                 Ok(())
             }
-            Event::Alias(anchor) => self.alias(anchor, span, context),
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, span, context),
+            Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                 self.open(Items::List(Vec::new()), anchor, tag.as_deref(), span, context)
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 self.open(Items::Map(MapFrame::default()), anchor, tag.as_deref(), span, context)
             }
-            Event::SequenceEnd | Event::MappingEnd => self.close(context),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.close(context),
             _ => Ok(()),
         }
     }
@@ -131,7 +131,7 @@ impl<'t> Builder<'t> {
             Some(tag) => self.check_tag(tag, span, context),
             None => false,
         };
-        let plain = style == ScalarStyle::Plain && !is_text_by_tag;
+        let plain = matches!(style, ScalarStyle::Plain { .. }) && !is_text_by_tag;
         if !is_text_by_tag && is_null(text, style) {
             return Value::Null;
         }
@@ -381,7 +381,7 @@ impl<'t> Builder<'t> {
 
 /// Does a scalar of no tag stand for nothing?
 pub(crate) fn is_null(text: &str, style: ScalarStyle) -> bool {
-    style == ScalarStyle::Plain && matches!(text, "" | "~" | "null" | "Null" | "NULL")
+    matches!(style, ScalarStyle::Plain { .. }) && matches!(text, "" | "~" | "null" | "Null" | "NULL")
 }
 
 /// What the tag of a value says about the one under it.

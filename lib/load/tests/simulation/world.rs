@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use remuda_abi::load::{CANDIDATES_MAX, Choice, WEIGHT_FULL, candidate};
 use remuda_load::{COARSE_FULL, Member, Pace, Pool, Samples, Spill, coarse, weights};
 

@@ -37,7 +37,7 @@ impl Peers {
     pub(super) fn new(data_dir: &Path, secret: &str) -> Result<Peers> {
         let mut roots = RootCertStore::empty();
         authorities(data_dir).into_iter().try_for_each(|ca| roots.add(ca))?;
-        let tls = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let tls = ClientConfig::builder_with_provider(remuda_tls::provider().into());
         let tls = tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy();
         Ok(Peers { client: builder.connect_timeout(CONNECT_TIMEOUT).build()?, secret: peer_secret(secret) })

@@ -2,6 +2,7 @@
 //!
 //! A removed server knows every key that the servers share, and may be able to read etcd. New keys are therefore
 //! encrypted for each server's own key pair, whose private key never leaves its disk.
+#![expect(deprecated, reason = "servers of released versions have X25519 keys")]
 
 use std::path::Path;
 

@@ -32,7 +32,7 @@ impl<'a> Expander<'a> {
         };
         let Container { name, created_ms, node_id, endpoint_id, .. } = container;
         let identity = format!("{name} {created_ms} {node_id} {endpoint_id} {}", container.program());
-        let mut task_id = format!("{:x}", Sha256::digest(identity));
+        let mut task_id = hex::encode(Sha256::digest(identity));
         task_id.truncate(TASK_ID_LEN_BYTES);
         Some(Expander { context, task_id })
     }

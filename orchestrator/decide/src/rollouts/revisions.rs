@@ -162,7 +162,7 @@ fn trim_docker_record(service: &mut Service) {
 /// Identifies the spec that a spelling of the Docker API belongs to.
 pub fn spec_digest(spec: &ServiceSpec) -> String {
     const LEN_BYTES: usize = 25;
-    let mut digest = format!("{:x}", Sha256::digest(serde_json::json!(spec).to_string()));
+    let mut digest = hex::encode(Sha256::digest(serde_json::json!(spec).to_string()));
     digest.truncate(LEN_BYTES);
     digest
 }
@@ -347,5 +347,5 @@ fn body(state: &State, service: &Service) -> String {
     let mut hash = Sha256::new_with_prefix(declare::program(state, service).encode_to_vec());
     hash.update(resources.reserve_cpu_milli.to_be_bytes());
     hash.update(resources.reserve_memory_bytes.to_be_bytes());
-    format!("{:x}", hash.finalize())
+    hex::encode(hash.finalize())
 }

@@ -58,5 +58,5 @@ fn exists(volume: &Volume) -> bool {
 
 fn declaration(stack: &str, key: &str, spec: &VolumeSpec) -> Declaration {
     let options = serde_json::json!([spec.driver.as_deref().unwrap_or(LOCAL), spec.driver_options]);
-    Declaration { name: spec.full_name(stack, key), digest: format!("{:x}", Sha256::digest(options.to_string())) }
+    Declaration { name: spec.full_name(stack, key), digest: hex::encode(Sha256::digest(options.to_string())) }
 }

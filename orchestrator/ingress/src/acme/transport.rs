@@ -43,7 +43,7 @@ pub(super) fn retry_after_ms(headers: &HeaderMap) -> Option<u64> {
 
 impl Transport {
     pub(super) fn new(settings: &AcmeSettings) -> Result<Transport, Error> {
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
         let tls = tls.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let tls = match &settings.ca_pem {
             Some(pem) => tls.with_root_certificates(roots(pem)?),

@@ -109,7 +109,7 @@ fn convert<'a>(
         (Kind::Middleware, "headers") => headers::convert(lookup, &mut options)?,
         (Kind::Middleware, "forwardauth") => vec![forward_auth(lookup, author, &mut options, helpers)?],
         (Kind::Middleware, "errors") => vec![error_pages(lookup, author, &mut options, helpers)?],
-        (Kind::Middleware, "compress") => Vec::from_iter(Some(compress(lookup, &mut options)?).filter(|_| is_on)),
+        (Kind::Middleware, "compress") => Vec::from_iter(is_on.then_some(compress(lookup, &mut options)?)),
         (Kind::Middleware, "ratelimit") => Vec::from_iter(rate_limit(&mut options)?),
         (Kind::Middleware, other) => vec![simple(other, &mut options)?],
         (_, "ipallowlist" | "ipwhitelist") => vec![allow_list(&mut options)?],

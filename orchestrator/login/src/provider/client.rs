@@ -30,7 +30,7 @@ pub(super) fn roots(pem: &str) -> Result<RootCertStore, String> {
 pub(super) fn tls(ca_pem: Option<&str>) -> Result<ClientConfig, Error> {
     // Anonymous clients start logins, and must not make the server parse the system's certificates each time.
     static SYSTEM: OnceLock<ClientConfig> = OnceLock::new();
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| Error::provider(error.to_string()))?;
     match (ca_pem, SYSTEM.get()) {
         (Some(pem), _) => {

@@ -104,7 +104,7 @@ impl Blobs {
             hash.update(&chunk);
             file.write_all(&chunk).await?;
         }
-        if size_bytes != blob.size_bytes || format!("sha256:{:x}", hash.finalize()) != blob.digest {
+        if size_bytes != blob.size_bytes || format!("sha256:{}", hex::encode(hash.finalize())) != blob.digest {
             return Err(ImageError::Invalid(format!("the content does not match the digest {}", blob.digest)));
         }
         // `sync_all` does not report the failure of an earlier buffered write.
@@ -174,7 +174,7 @@ mod tests {
     async fn only_complete_and_correct_uploads_are_stored() {
         let dir = tempfile::tempdir().unwrap();
         let blobs = Blobs::open(&dir.path().join("images")).unwrap();
-        let blob = ImageBlob { digest: format!("sha256:{:x}", Sha256::digest("layer")), size_bytes: 5 };
+        let blob = ImageBlob { digest: format!("sha256:{}", hex::encode(Sha256::digest("layer"))), size_bytes: 5 };
         let body = |parts: &[Result<&'static str, &'static str>]| {
             stream::iter(parts.iter().map(|part| part.map(Bytes::from)).collect::<Vec<_>>())
         };

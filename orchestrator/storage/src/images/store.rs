@@ -203,7 +203,10 @@ mod tests {
     use super::*;
 
     fn blob(content: &str) -> ImageBlob {
-        ImageBlob { digest: format!("sha256:{:x}", Sha256::digest(content)), size_bytes: content.len() as u64 }
+        ImageBlob {
+            digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
+            size_bytes: content.len() as u64,
+        }
     }
 
     /// Pushes an image as a client does. Returns its manifest and the number of uploaded files.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
+use redb::backends::FileBackend;
 use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageError, TableDefinition, WriteTransaction};
 use tokio::sync::broadcast;
 
@@ -249,7 +250,7 @@ fn replace<'a>(
     if let Ok(previous) = std::fs::metadata(path) {
         file.set_permissions(previous.permissions())?;
     }
-    let database = Database::builder().set_cache_size(CACHE_BYTES).create_file(file)?;
+    let database = Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file))?;
     let transaction = begin_write(&database)?;
     for (name, number) in [("format", FORMAT), ("revision", revision)] {
         transaction.open_table(NUMBERS)?.insert(name, number)?;

@@ -8,7 +8,7 @@ use crate::common::{Api, Fleet, web};
 
 /// Pushes `localhost/app:1` and returns its ID.
 async fn push(api: &Api, layer: &str) -> String {
-    let digest = |content: &str| format!("sha256:{:x}", Sha256::digest(content));
+    let digest = |content: &str| format!("sha256:{}", hex::encode(Sha256::digest(content)));
     let config = json!({"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": [digest(layer)]}}).to_string();
     for content in [layer, &config] {
         let request = api.client.put(format!("{}/v1/image-blobs/{}", api.base, digest(content)));

@@ -152,7 +152,7 @@ impl Api {
 
     fn with_headers(server: &Server, headers: http::HeaderMap) -> Api {
         // Another test of this process may have done it already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = remuda_tls::provider().install_default();
         let ca = std::fs::read(&server.ready.ca_path).expect("the CA");
         let ca = reqwest::Certificate::from_pem(&ca).expect("a CA");
         let key = std::fs::read_to_string(&server.ready.key_path).expect("admin.key").trim().to_owned();

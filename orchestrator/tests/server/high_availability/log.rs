@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rand::RngCore;
+use rand::Rng;
 use remuda_cluster::term::Term;
 use remuda_cluster::{Change, Value};
 

@@ -115,8 +115,11 @@ async fn a_follower_forwards_requests_streams_uploads_and_exec_and_redirects_age
     assert_eq!(follower.api.send("POST", "/cluster/admin-key", None).await.0, 403);
 
     let layer = vec![7; 5 << 20];
-    let upload =
-        follower.api.client.put(format!("{}/v1/image-blobs/sha256:{:x}", follower.api.base, Sha256::digest(&layer)));
+    let upload = follower.api.client.put(format!(
+        "{}/v1/image-blobs/sha256:{}",
+        follower.api.base,
+        hex::encode(Sha256::digest(&layer))
+    ));
     assert_eq!(upload.bearer_auth(&follower.api.key).body(layer).send().await.unwrap().status(), 204);
 
     let _order = session::answer(&leader, &host, vec![FrameKind::Exit(7)], true).await;

@@ -51,7 +51,13 @@ impl GitHub {
         let url = format!("https://{}", listener.local_addr().unwrap());
         let chain = vec![CertificateDer::from_pem_file(certificates.dir.path().join("cert.pem")).unwrap()];
         let key = PrivateKeyDer::from_pem_file(certificates.dir.path().join("key.pem")).unwrap();
-        let tls = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
+        let tls = rustls::ServerConfig::builder_with_provider(remuda_tls::provider().into());
+        let tls = tls
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .unwrap();
         let site = Arc::new(Mutex::new(Site { url: url.clone(), link_origin: url.clone(), ..Site::default() }));
         let mut server = tokio::task::JoinSet::new();
         server.spawn(remuda_orchestrator::listen::serve(

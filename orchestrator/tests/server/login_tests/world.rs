@@ -204,7 +204,12 @@ pub async fn tls_over(stream: tokio::net::TcpStream, ca_pem: &str, protocol: &[u
     use rustls::pki_types::pem::PemObject;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(rustls::pki_types::CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
-    let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let builder = rustls::ClientConfig::builder_with_provider(remuda_tls::provider().into());
+    let mut config = builder
+        .with_safe_default_protocol_versions()
+        .expect("TLS versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
     stream.set_nodelay(true).unwrap();
     let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));

@@ -28,7 +28,7 @@ fn install(backup: &[u8], dir: &Path) -> anyhow::Result<Restored> {
 
 /// Pushes `localhost/app` and returns the hex digest of its layer.
 async fn push_image(api: &Api) -> String {
-    let digest = |content: &[u8]| format!("sha256:{:x}", Sha256::digest(content));
+    let digest = |content: &[u8]| format!("sha256:{}", hex::encode(Sha256::digest(content)));
     let layer = vec![7; LAYER_BYTES];
     let config = json!({"os": "linux", "architecture": "amd64", "rootfs": {"diff_ids": [digest(&layer)]}}).to_string();
     for content in [layer.as_slice(), config.as_bytes()] {
@@ -38,7 +38,7 @@ async fn push_image(api: &Api) -> String {
     let blob = |content: &[u8]| json!({"digest": digest(content), "size_bytes": content.len()});
     let manifest = json!({"config": blob(config.as_bytes()), "layers": [blob(&layer)]});
     assert_eq!(api.send("PUT", "/v1/images/localhost%2Fapp", Some(manifest)).await, (200, json!({"missing": []})));
-    format!("{:x}", Sha256::digest(&layer))
+    hex::encode(Sha256::digest(&layer))
 }
 
 async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {

@@ -2,7 +2,7 @@
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The scenarios of one seed. They run at the same time.
 pub const SCENARIOS: usize = 50;
@@ -110,7 +110,7 @@ pub fn steps(seed: u64) -> Vec<Step> {
             *state = if *state == PodState::Terminating { PodState::Ready } else { next };
         }
         for one in &mut step.scenarios {
-            DRAWS.choose_multiple(rng, 3).for_each(|draw| draw(one, rng));
+            DRAWS.sample(rng, 3).for_each(|draw| draw(one, rng));
         }
         steps.push(step);
     }
@@ -134,7 +134,7 @@ fn draw_kind(one: &mut Scenario, rng: &mut StdRng) {
 
 fn draw_ports(one: &mut Scenario, rng: &mut StdRng) {
     let (count, targets) = (pick(rng, &[1, 1, 2, 2, 3]), [None, Some(TARGET_PORTS[0]), Some(TARGET_PORTS[1])]);
-    one.ports = PORTS.choose_multiple(rng, count).map(|port| (*port, pick(rng, &targets))).collect();
+    one.ports = PORTS.sample(rng, count).map(|port| (*port, pick(rng, &targets))).collect();
     one.has_port_names = count > 1 || rng.random();
 }
 

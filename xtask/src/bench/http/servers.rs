@@ -104,7 +104,7 @@ impl Site {
     pub fn client_tls(&self) -> Result<Arc<ClientConfig>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.directory.join("cert.pem"))?)?;
-        let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let builder = ClientConfig::builder_with_provider(remuda_tls::provider().into());
         let mut config =
             builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         config.resumption = rustls::client::Resumption::disabled();
@@ -114,7 +114,7 @@ impl Site {
     pub fn relay(&self) -> Result<Server> {
         let chain = vec![CertificateDer::from_pem_file(self.directory.join("cert.pem"))?];
         let key = PrivateKeyDer::from_pem_file(self.directory.join("key.pem"))?;
-        let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let builder = ServerConfig::builder_with_provider(remuda_tls::provider().into());
         let tls = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, key)?;
         let bind = |port| self.on_core(PROXY_CORE, || Ok(TcpListener::bind(("127.0.0.1", port))?));
         let (listeners, stop) = ([bind(RELAY_PORT)?, bind(RELAY_PORT + 1)?], Arc::new(AtomicBool::new(false)));

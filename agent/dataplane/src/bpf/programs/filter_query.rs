@@ -3,7 +3,8 @@
 use std::io;
 
 use aya::programs::TcAttachType;
-use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use libc::NETLINK_ROUTE;
+use rtnetlink::sys::{Socket, SocketAddr};
 
 /// The two sides of the `clsact` qdisc (linux/pkt_sched.h).
 const CLSACT_INGRESS: u32 = 0xffff_fff2;
@@ -24,7 +25,7 @@ pub(super) fn exists(ifindex: u32, side: TcAttachType, priority: u16, handle: u3
 }
 
 fn ask(request: &[u8]) -> io::Result<Vec<u8>> {
-    let mut socket = Socket::new(NETLINK_ROUTE)?;
+    let socket = Socket::new(NETLINK_ROUTE)?;
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
     socket.send(request, 0)?;

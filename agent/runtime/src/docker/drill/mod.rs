@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bollard::models::{ContainerState, ImageConfig};
 use bollard::query_parameters::CreateContainerOptions;
+use bollard::query_parameters::InspectImageOptions;
 use remuda_agent_model::action::UnitSpec;
 use remuda_agent_model::desired::unit_spec;
 use remuda_api::health::HealthCommand;
@@ -83,7 +84,10 @@ async fn get_images(shared: &Shared, spec: &UnitSpec) -> Result<ImageConfig, Str
     for (image, platform) in mounted.chain([(image, engine.platform.as_str())]).collect::<Vec<_>>() {
         shared.images.prefetch(ImageRequest { image, platform, pull }).await?;
     }
-    let found = shared.engine.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image).await }).await;
+    let found = shared
+        .engine
+        .ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image, None::<InspectImageOptions>).await })
+        .await;
     Ok(found.map_err(|error| format!("inspect image {image}: {error}"))?.config.unwrap_or_default())
 }
 
@@ -130,7 +134,7 @@ impl DrillContainer {
         let created = shared.change(|docker| async move { docker.create_container(Some(options), body).await }).await;
         created.map_err(|error| format!("create the container from {}: {error}", self.spec.image))?;
         let started = shared.change(|docker| async move { docker.start_container(name, None).await }).await;
-        started.map_err(|error| format!("start the container: {error}"))
+        started.map(drop).map_err(|error| format!("start the container: {error}"))
     }
 
     /// The path of its network namespace.

@@ -82,7 +82,7 @@ pub fn volume_fault(state: &State, volume: &Volume) -> Option<Fault> {
 
 /// Why a volume's last backup does not count, whether the cause is its own or its target's.
 pub fn doubt(state: &State, volume: &Volume) -> Option<String> {
-    let target = Some(&volume.backup.target).filter(|_| !volume.backup.snapshot.is_empty());
+    let target = (!volume.backup.snapshot.is_empty()).then_some(&volume.backup.target);
     let of_target = || Some(format!("target {}: {}", target?, target_fault(state, target?)?.message));
     volume_fault(state, volume).map(|fault| fault.message).or_else(of_target)
 }

@@ -108,5 +108,5 @@ pub(super) fn staging_copy(operation: &Operation) -> String {
 }
 
 fn digest(text: &str) -> String {
-    format!("{:x}", Sha256::digest(text))[..DIGEST_HEX_DIGITS].to_owned()
+    hex::encode(Sha256::digest(text))[..DIGEST_HEX_DIGITS].to_owned()
 }

@@ -68,7 +68,7 @@ fn essentials(report: &VolumeReport) -> Essentials<'_> {
 /// The report in this JSON without its invalid parts, or None if it is unreadable or too large.
 /// `redact` gets the texts before they are shortened, which could cut a secret in two.
 pub fn parse(json: &str, redact: impl FnOnce(&mut VolumeReport)) -> Option<VolumeReport> {
-    let mut report: VolumeReport = serde_json::from_str(Some(json).filter(|_| json.len() <= REPORT_MAX_BYTES)?).ok()?;
+    let mut report: VolumeReport = serde_json::from_str((json.len() <= REPORT_MAX_BYTES).then_some(json)?).ok()?;
     redact(&mut report);
     for status in report.tasks.values_mut() {
         match status {

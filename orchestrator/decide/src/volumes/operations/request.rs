@@ -127,7 +127,7 @@ fn busy(other: &Operation) -> Error {
 fn new_id(state: &State, now_ms: u64) -> String {
     let seed = (state.fleet.hash_seed, state.fleet.environment_id, state.revision, now_ms);
     let mut ids = (0..=state.volume_operations.len())
-        .map(|count| format!("{:x}", Sha256::digest(format!("{seed:?} {count}")))[..ID_HEX_DIGITS].to_owned());
+        .map(|count| hex::encode(Sha256::digest(format!("{seed:?} {count}")))[..ID_HEX_DIGITS].to_owned());
     ids.find(|id| !state.volume_operations.contains_key(id)).unwrap_or_default()
 }
 

@@ -54,8 +54,9 @@ fn kept<'a>(series: &'a [&'a SnapshotRecord], keep: &Retention) -> impl Iterator
 
 /// `unit` is a key of [`Retention::counts`].
 fn is_same_period(unit: &str, one_ms: u64, other_ms: u64) -> bool {
-    let date =
-        |ms: u64| Timestamp::from_millisecond(ms as i64).unwrap_or(Timestamp::MAX).to_zoned(TimeZone::UTC).date();
+    let date = |ms: u64| {
+        Timestamp::from_millisecond(ms as i64).unwrap_or(Timestamp::MAX).to_zoned_datetime(TimeZone::UTC).date()
+    };
     let (one, other) = (date(one_ms), date(other_ms));
     let week = |date: jiff::civil::Date| (date.iso_week_date().year(), date.iso_week_date().week());
     match unit {

@@ -82,7 +82,7 @@ fn planned(volume: &Volume, spec: Option<&BackupSpec>, now_ms: u64) -> Option<Ba
     let scheduled = spec.filter(|_| has_data(volume)).and_then(|spec| Some((spec, spec.schedule.as_ref()?)));
     let Some((spec, schedule)) = scheduled else {
         let is_stale = !record.planned_for.is_empty() || (spec.is_none() && record.attempts != Attempts::default());
-        let BackupRecord { target, last_ms, snapshot, failed_request, .. } = Some(record).filter(|_| is_stale)?.clone();
+        let BackupRecord { target, last_ms, snapshot, failed_request, .. } = is_stale.then_some(record)?.clone();
         return Some(BackupRecord { target, last_ms, snapshot, failed_request, ..BackupRecord::default() });
     };
     let key = format!("{schedule} {} {}", spec.time_zone, spec.target);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use remuda_api::ingress::{EntryPointOptions, EntryPointRedirect, IngressSettings};
 
 use super::wire::{Backends, Request};

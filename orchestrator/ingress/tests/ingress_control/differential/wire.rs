@@ -6,8 +6,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
+use remuda_tls::provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, ServerConfig, ServerConnection, StreamOwned};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
@@ -56,8 +56,7 @@ impl Backends {
     pub fn start() -> Backends {
         let made = rcgen::generate_simple_self_signed(["backend.invalid".to_owned()]).unwrap();
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let builder =
-            ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions();
+        let builder = ServerConfig::builder_with_provider(provider().into()).with_safe_default_protocol_versions();
         let config = Arc::new(
             builder.unwrap().with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key).unwrap(),
         );
@@ -131,8 +130,7 @@ pub fn send(addresses: [SocketAddr; 2], request: &Request) -> BTreeSet<String> {
         if !request.is_tls {
             return talk(stream, request);
         }
-        let builder =
-            ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions();
+        let builder = ClientConfig::builder_with_provider(provider().into()).with_safe_default_protocol_versions();
         let config = builder.unwrap().dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate));
         let name = ServerName::try_from(request.host.split(':').next().unwrap().to_owned()).unwrap();
         talk(
@@ -190,6 +188,6 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -52,7 +52,7 @@ impl<'a> Search<'a> {
         self.host.map_or(Ok(()), |host| access::require_reading_host(caller, &state, host))?;
         let node_id = targets::host(&state, &target.name, self.host, own)?;
         let is_everywhere = self.all_environments || (caller.is_admin && self.id.is_some());
-        let environment = Some(state.fleet.environment.as_str()).filter(|_| !is_everywhere);
+        let environment = (!is_everywhere).then_some(state.fleet.environment.as_str());
         let tags = [(tag::ENVIRONMENT, environment), (tag::VOLUME, self.volume)];
         let tags = tags.into_iter().filter_map(|(tag, value)| Some(format!("{tag}{}", value?))).collect();
         let request = Request::Snapshots { repository: targets::repository(target, &fleet.vault)?, tags };

@@ -119,7 +119,7 @@ impl Upstreams {
                 (0..LARGE_RECORDS).map(|last| RData::A(A::new(192, 0, 2, last))).collect()
             }
             RecordType::A => vec![RData::A(A(address))],
-            RecordType::TXT => vec![RData::TXT(TXT::new(vec!["text".to_owned()]))],
+            RecordType::TXT => vec![RData::TXT(TXT::try_new(std::iter::once(&b"text"[..])).unwrap())],
             _ => Vec::new(),
         };
         response.add_answers(data.into_iter().map(|data| Record::from_rdata(question.name.clone(), 300, data)));
