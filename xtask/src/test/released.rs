@@ -82,6 +82,8 @@ fn build(commit: &str, to: &Path) -> Result<()> {
         cargo::cargo(&["build", "--locked", "--package", "remuda-cli", "--config", "profile.dev.debug=false"]);
     build.current_dir(&source).env("CARGO_TARGET_DIR", &target).env("REMUDA_EBPF_OBJECT", object);
     build.env("CARGO_INCREMENTAL", "0").env("REMUDA_COMMIT", commit);
+    // The release denies lints that find more with a newer compiler.
+    build.env("RUSTFLAGS", "--cap-lints=allow");
     cargo::run(&mut build, "the release did not compile")?;
     fs::copy(target.join("debug/remuda"), to)?;
     Ok(())
