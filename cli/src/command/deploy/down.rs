@@ -83,13 +83,21 @@ pub async fn announce(
 
 /// Removes one stack after the other. A failure or Ctrl-C leaves the remaining ones.
 pub async fn remove_all(stacks: &[String], follow: Follow, client: &Client) -> Outcome {
-    for stack in stacks {
-        let code = remove(stack, follow, client).await?;
-        if code != ExitCode::SUCCESS {
-            return Ok(code);
+    let all = async {
+        for stack in stacks {
+            let code = remove(stack, follow, client).await?;
+            if code != ExitCode::SUCCESS {
+                return Ok(code);
+            }
         }
+        Ok(ExitCode::SUCCESS)
+    };
+    // Once a removal has been followed, Ctrl-C no longer ends the process, so it must also be noticed between two.
+    tokio::select! {
+        biased;
+        outcome = all => outcome,
+        _ = tokio::signal::ctrl_c() => Err(Failure::new("interrupted; `remuda stack ls` lists the stacks that remain")),
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Removes a stack without asking.
