@@ -1,17 +1,14 @@
 //! The stream of YAML events, with the syntax that Docker's YAML reader accepts.
 //!
-//! Docker accepts three things that the parser rejects: any indentation on the continuation lines of a quoted string, a
-//! comment without a space before it (`"80:80"#http`), and a lone dash in brackets (`[wget, -O, -]`). The text is repaired
-//! at such an error and parsing restarts. Positions refer to the original text.
+//! Docker accepts two things that the parser rejects: a comment without a space before it (`"80:80"#http`), and a lone dash
+//! in brackets (`[wget, -O, -]`). The text is repaired at such an error and parsing restarts. Repairs change no position.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use granit_parser::{ErrorKind, Event, Marker, Parser, ScanError, Span};
+use granit_parser::{ErrorKind, Event, Parser, ScanError, Span};
 
-/// Spaces added to a line in one step. A line that needs more is padded again.
-const PADDING_CHARS: usize = 32;
 /// Most text that is parsed again after repairs, in bytes. Without a limit, the time is quadratic in the file size.
 const REPARSED_MAX_BYTES: usize = 2 * 1024 * 1024;
 
@@ -24,7 +21,7 @@ pub(crate) fn for_each<B>(
     mut receive: impl FnMut(Event, Span) -> ControlFlow<B>,
 ) -> Result<Option<B>, ScanError> {
     let mut text = Cow::Borrowed(text);
-    let (mut padded_lines, mut dashes) = (Vec::new(), BTreeSet::new());
+    let mut dashes = BTreeSet::new();
     let (mut received, mut reparsed_bytes) = (0, 0);
     loop {
         let mut failure = None;
@@ -40,8 +37,7 @@ pub(crate) fn for_each<B>(
                 *value = Cow::Borrowed("-");
             }
             // A value with a tag begins at the tag, so that errors about the tag point to it.
-            let start = span.tag_start().unwrap_or(span.start);
-            let span = Span::new(original(start, &padded_lines), original(span.end, &padded_lines));
+            let span = Span::new(span.tag_start().unwrap_or(span.start), span.end);
             if let ControlFlow::Break(value) = receive(event, span) {
                 return Ok(Some(value));
             }
@@ -52,10 +48,6 @@ pub(crate) fn for_each<B>(
         reparsed_bytes += at_bytes;
         let (may_repair, rest) = (reparsed_bytes <= REPARSED_MAX_BYTES, &text[at_bytes..]);
         match error.kind() {
-            ErrorKind::InvalidQuotedScalarIndent if may_repair => {
-                text.to_mut().insert_str(at_bytes, &" ".repeat(PADDING_CHARS));
-                padded_lines.push(marker.line());
-            }
             ErrorKind::CommentNotSeparated if may_repair && rest.starts_with('#') => {
                 let comment = rest.split(['\n', '\r']).next().unwrap_or(rest);
                 let (end_bytes, blanks) = (at_bytes + comment.len(), " ".repeat(comment.chars().count()));
@@ -65,19 +57,11 @@ pub(crate) fn for_each<B>(
                 text.to_mut().replace_range(at_bytes..=at_bytes, DASH_STAND_IN);
                 dashes.insert(marker.index());
             }
-            _ => return Err(ScanError::new(original(marker, &padded_lines), error.info())),
+            _ => return Err(ScanError::new(marker, error.info())),
         }
     }
 }
 
 fn parser(text: &str) -> impl Iterator<Item = Result<(Event<'_>, Span), ScanError>> {
     Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false })
-}
-
-/// The position that `marker` had before padding. `padded_lines` is sorted, with one entry per padding step.
-fn original(marker: Marker, padded_lines: &[usize]) -> Marker {
-    let before = padded_lines.partition_point(|line| *line < marker.line());
-    let up_to = padded_lines.partition_point(|line| *line <= marker.line());
-    let index = marker.index().saturating_sub(up_to * PADDING_CHARS);
-    Marker::new(index, marker.line(), marker.col().saturating_sub((up_to - before) * PADDING_CHARS))
 }
