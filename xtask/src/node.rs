@@ -19,7 +19,8 @@ pub fn path() -> OsString {
 
 /// Installs Node.js from conda-forge if `PATH` has none that is recent enough.
 pub fn install() -> Result<()> {
-    let is_usable = cargo::output(Command::new("node").arg("--version")).is_ok_and(|version| is_recent(&version));
+    let version = |program: &str| cargo::output(Command::new(program).arg("--version")).ok();
+    let is_usable = version("node").is_some_and(|version| is_recent(&version)) && version("npm").is_some();
     ensure!(
         is_usable || NODE.overriding_path()?.is_some(),
         "the web UI needs Node.js {OLDEST} or later with npm: install it, or install micromamba and run this as root"

@@ -181,6 +181,12 @@ mod tests {
     }
 
     #[test]
+    fn generated_yaml_may_quote_numbers_and_write_an_empty_list_as_null() {
+        let parse = |text: &str| yaml(text).map_err(|wrong| wrong.to_string()).expect(text);
+        assert_eq!(parse("generation: '7'\ncontainers:\nservices: null\n"), parse("generation: 7\n"));
+    }
+
+    #[test]
     fn a_wrong_type_is_refused_with_file_line_and_field() {
         let refusal = refusal("generation: 1\nnodes:\n  - id: one\n");
         assert!(refusal.starts_with("host.yaml:3:"), "{refusal}");
