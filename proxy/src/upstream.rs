@@ -218,6 +218,6 @@ impl Backend {
             cookie.http_only.then(|| "HttpOnly".to_owned()),
             same_site.map(str::to_owned),
         ];
-        parts.into_iter().flatten().collect::<Vec<_>>().join("; ").try_into().ok()
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ").into_bytes().try_into().ok()
     }
 }

@@ -373,5 +373,5 @@ fn check_value(value: &str) -> Result<(), String> {
     if value.len() > HEADER_VALUE_MAX_BYTES {
         return Err(format!("a header value can have at most {HEADER_VALUE_MAX_BYTES} bytes"));
     }
-    HeaderValue::from_str(value).map(drop).map_err(|_| format!("{value:?} contains a control character"))
+    HeaderValue::from_bytes(value.as_bytes()).map(drop).map_err(|_| format!("{value:?} contains a control character"))
 }

@@ -66,7 +66,7 @@ mod login_tests {
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
         let all = [("host", "Fleet.example:443")].into_iter().chain(pairs.iter().copied());
-        all.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
+        all.map(|(name, value)| (name.parse().unwrap(), value.as_bytes().try_into().unwrap())).collect()
     }
 
     #[test]

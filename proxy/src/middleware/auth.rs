@@ -44,7 +44,7 @@ impl BasicAuth {
         Ok(BasicAuth {
             users: users.iter().map(|user| (user.clone(), OnceLock::new())).collect(),
             turn: Arc::default(),
-            challenge: format!("Basic realm=\"{}\"", realm.unwrap_or("remuda")).try_into()?,
+            challenge: format!("Basic realm=\"{}\"", realm.unwrap_or("remuda")).into_bytes().try_into()?,
             remove_header,
             user_header: user_header.map(str::parse).transpose()?,
         })

@@ -66,7 +66,7 @@ impl Cors {
         let value = match list {
             [] => None,
             _ if self.source.allow_credentials && list.iter().any(|item| item == "*") => asked.cloned(),
-            _ => list.join(",").try_into().ok(),
+            _ => list.join(",").into_bytes().try_into().ok(),
         };
         if let Some(value) = value {
             response.insert(name, value);

@@ -130,7 +130,7 @@ impl ForwardAuth {
         // Load balancers pass these on from their clients, and the server decides by them.
         for (name, value) in [(&FORWARDED_METHOD, request.method.as_str()), (&FORWARDED_URI, target)] {
             headers::remove_where(&mut headers, |other| headers::is_alias(other.as_ref(), name.as_ref()));
-            headers.insert(name, value.parse()?);
+            headers.insert(name, value.as_bytes().try_into()?);
         }
         headers.insert(header::HOST, self.host.clone());
         let (mut question, ()) = Request::new(()).into_parts();
@@ -176,7 +176,7 @@ impl ForwardAuth {
                 absolute(location.to_str().ok()?, scheme, &self.source.host, self.target.path())
             }),
         };
-        if let Some(location) = location.and_then(|location| location.try_into().ok()) {
+        if let Some(location) = location.and_then(|location| location.into_bytes().try_into().ok()) {
             answer.headers_mut().insert(header::LOCATION, location);
         }
     }

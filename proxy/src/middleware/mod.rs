@@ -72,7 +72,7 @@ impl Step {
             Middleware::StripPrefix { prefixes } => {
                 let mut compiled = Vec::new();
                 for prefix in prefixes {
-                    compiled.push((path::decode_literal(&prefix)?, prefix.try_into()?));
+                    compiled.push((path::decode_literal(&prefix)?, prefix.into_bytes().try_into()?));
                 }
                 Step::Rewrite(Rewrite::StripPrefix(compiled))
             }
@@ -207,7 +207,7 @@ fn contains(ranges: &[IpNetwork], address: IpAddr) -> bool {
 }
 
 fn edits(headers: BTreeMap<String, String>) -> Result<Edits, http::Error> {
-    headers.into_iter().map(|(name, value)| Ok((name.try_into()?, value.try_into()?))).collect()
+    headers.into_iter().map(|(name, value)| Ok((name.try_into()?, value.into_bytes().try_into()?))).collect()
 }
 
 fn apply(edits: &Edits, headers: &mut HeaderMap) {

@@ -122,7 +122,7 @@ impl Rewrite {
             }
         };
         if matches!(self, Rewrite::Replace(_) | Rewrite::ReplaceRegex(..)) {
-            headers.insert(&REPLACED_PATH, current.parse().ok()?);
+            headers.insert(&REPLACED_PATH, current.as_bytes().try_into().ok()?);
         }
         path::is_resolved(&new).then(|| set_path(request, &new))?
     }

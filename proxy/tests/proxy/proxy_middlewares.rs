@@ -58,6 +58,15 @@ async fn a_prefix_is_stripped_and_headers_are_edited() {
 }
 
 #[tokio::test]
+async fn header_values_and_realms_need_not_be_ascii() {
+    let response = pairs(&[("X-City", "Zürich")]);
+    let headers = Middleware::Headers(Headers { request: pairs(&[]), response });
+    let users = vec![User::parse("sha:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=").unwrap()];
+    let auth = Middleware::BasicAuth { users, realm: Some("Büro".into()), remove_header: true, user_header: None };
+    assert_has(&with(vec![headers, auth]).await.get("/").await, &["401", "X-City: Zürich", "realm=\"Büro\""]);
+}
+
+#[tokio::test]
 async fn basic_auth_accepts_each_htpasswd_format() {
     // Made with `openssl passwd`, `openssl sha1` and crypt(3).
     let users = [
