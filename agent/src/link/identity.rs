@@ -60,7 +60,7 @@ pub struct Identity {
 
 /// Sends the token's secret to a server that has proved to own the token's CA, and stores what comes back.
 pub(super) async fn join(data_dir: &Path, facts: HostFacts, server: &str, token: &Token) -> anyhow::Result<Identity> {
-    let key = KeyPair::generate().context("generate a key")?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("generate a key")?;
     let request =
         JoinRequest { token_secret: token.secret().to_owned(), csr_pem: signing_request(&key)?, facts: Some(facts) };
     let (credentials, known) = ask_to_join(server, token.ca_digest, request).await?;

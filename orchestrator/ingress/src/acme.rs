@@ -36,7 +36,7 @@ fn builder(settings: &AcmeSettings) -> Result<AccountBuilder, Error> {
 
 /// A request for `host`, and its new key.
 fn certificate_request(host: &str) -> Result<(rcgen::CertificateSigningRequest, rcgen::KeyPair), Error> {
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = rcgen::CertificateParams::new([host.to_owned()])?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     Ok((params.serialize_request(&key)?, key))

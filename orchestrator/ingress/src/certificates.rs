@@ -59,8 +59,10 @@ pub fn record(name: &str, chain_pem: &str, key_pem: &[u8], cipher: &dyn Cipher) 
 
 /// The record for [`SELF_SIGNED`].
 pub fn self_signed(cipher: &dyn Cipher) -> Result<Certificate, String> {
-    let made = rcgen::generate_simple_self_signed(["remuda-ingress.invalid".to_owned()]).map_err(|e| e.to_string())?;
-    record(SELF_SIGNED, &made.cert.pem(), made.signing_key.serialize_pem().as_bytes(), cipher)
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|e| e.to_string())?;
+    let params = rcgen::CertificateParams::new(["remuda-ingress.invalid".to_owned()]);
+    let certificate = params.and_then(|params| params.self_signed(&key)).map_err(|e| e.to_string())?;
+    record(SELF_SIGNED, &certificate.pem(), key.serialize_pem().as_bytes(), cipher)
 }
 
 /// The private key of a record. None if it was encrypted with another secrets key.

@@ -137,7 +137,7 @@ impl Keys {
     }
 
     fn generate(&self) -> Result<Successor, PkiError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         // Issuers are identified by name.
         let mut params = ca_params(&format!("{CA_NAME} {}", hex(&rand::random::<[u8; 8]>())));
         let certificate = params.self_signed(&key)?.pem();

@@ -178,7 +178,7 @@ impl Ca {
         advertise: IpAddr,
         extra_names: &[String],
     ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), PkiError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned(), "localhost".to_owned()])?;
         params.subject_alt_names.extend([advertise, Ipv4Addr::LOCALHOST.into()].map(SanType::IpAddress));
         for name in extra_names {
@@ -253,7 +253,7 @@ fn ca_params(name: &str) -> CertificateParams {
 }
 
 fn create(path: &Path, key_path: &Path) -> Result<(), PkiError> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = ca_params(CA_NAME).self_signed(&key)?;
     // The key first: a certificate without its key would never be replaced.
     write_secret(key_path, &key.serialize_pem())?;

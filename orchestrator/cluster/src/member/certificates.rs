@@ -14,7 +14,7 @@ use super::config::Managed;
 pub(super) fn new_authority() -> Result<(String, String)> {
     // During a rotation, two CAs are trusted.
     let name = format!("Remuda etcd CA {:08x}", rand::random::<u32>());
-    let (key, mut params) = (KeyPair::generate()?, named(&name));
+    let (key, mut params) = (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, named(&name));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
@@ -23,7 +23,7 @@ pub(super) fn new_authority() -> Result<(String, String)> {
 /// Returns a certificate and its key, for the member's listeners and for connections to members.
 pub(super) fn issue(managed: &Managed, advertise: IpAddr) -> Result<(String, String)> {
     let issuer = Issuer::from_ca_cert_pem(&managed.ca_pem, KeyPair::from_pem(&managed.ca_key_pem)?)?;
-    let (key, mut params) = (KeyPair::generate()?, named("remuda-etcd"));
+    let (key, mut params) = (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, named("remuda-etcd"));
     params.subject_alt_names = [advertise, Ipv4Addr::LOCALHOST.into()].map(SanType::IpAddress).into();
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
