@@ -62,6 +62,10 @@ impl Fleet {
         server.stop().await;
         // However long the disk takes for the change in progress: the server gives up on it after a while.
         environments.close().await;
+        // A child process that another test is starting has a copy of the listening socket until it calls exec.
+        while tokio::net::TcpStream::connect(address).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         self.server = Some(serve(&self.dir, address).await);
     }
 
