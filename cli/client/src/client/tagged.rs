@@ -24,7 +24,7 @@ impl Client {
     ) -> Result<T, Refusal> {
         let mut request = self.http.put(self.url(path)?).json(body);
         if let Some(tag) = tag {
-            request = request.header(IF_MATCH, format!("\"{}\"", tag.trim_matches('"')));
+            request = request.header(IF_MATCH, format!("\"{}\"", tag.trim_matches('"')).into_bytes());
         }
         Ok(self.json(request).await?.decode()?)
     }
