@@ -83,7 +83,7 @@ impl Upload {
             self.credit = deadline.deadline().saturating_duration_since(Instant::now());
         }
         let data = frame.transpose().map_err(io::Error::other)?.and_then(|frame| frame.into_data().ok());
-        // hyper reports RST_STREAM with NO_ERROR as the end of the body.
+        // A stream that ends without END_STREAM, or before its declared length, must not look complete to the backend.
         if data.is_none() && self.is_http2 && (body.size_hint().lower() > 0 || !body.is_end_stream()) {
             return Poll::Ready(Some(Err(io::Error::other("the request body is incomplete"))));
         }
