@@ -63,7 +63,9 @@ impl Fleet {
         // However long the disk takes for the change in progress: the server gives up on it after a while.
         environments.close().await;
         // A child process that another test is starting has a copy of the listening socket until it calls exec.
+        let deadline = Instant::now() + Duration::from_secs(60);
         while tokio::net::TcpStream::connect(address).await.is_ok() {
+            assert!(Instant::now() < deadline, "{address} is still open");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         self.server = Some(serve(&self.dir, address).await);
