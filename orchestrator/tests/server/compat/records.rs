@@ -95,3 +95,13 @@ fn the_generated_ca_differs_from_the_recorded_one_only_in_its_key_and_dates() {
     };
     assert_eq!(profile(&Authority::generate().0.pem()), profile(&remuda_compat::text("server/ca.pem")));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_ca_of_a_new_server_has_the_algorithm_of_the_recorded_one() {
+    let algorithm = |pem: &str| {
+        let (_, pem) = parse_x509_pem(pem.as_bytes()).expect("PEM");
+        pem.parse_x509().expect("a certificate").signature_algorithm.algorithm.to_id_string()
+    };
+    let fleet = crate::common::Fleet::start().await;
+    assert_eq!(algorithm(&fleet.ca()), algorithm(&remuda_compat::text("server/ca.pem")));
+}
