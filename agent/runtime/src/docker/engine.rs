@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error;
+use bollard::models::ImageInspect;
+use bollard::query_parameters::InspectImageOptions;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use remuda_agent_model::action::UnitSpec;
 use remuda_api::link::{AnonymousVolume, DataSource, VolumeInventory};
@@ -227,6 +229,11 @@ impl Engine {
             Ok(answer) => answer.map_err(|error| self.error(error)),
             Err(_) => Err(EngineError::Silent(format!("no response from {} within {limit:?}", self.name()))),
         }
+    }
+
+    pub(super) async fn inspect_image(&self, name: &str) -> Result<ImageInspect, EngineError> {
+        self.ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(name, None::<InspectImageOptions>).await })
+            .await
     }
 
     /// Engine 28 added them, with API version 1.48.

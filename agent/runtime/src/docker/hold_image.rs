@@ -1,7 +1,6 @@
 //! The image of holders: one static program that pauses, brought along and imported when it is missing.
 
 use bollard::models::ContainerCreateBody;
-use bollard::query_parameters::InspectImageOptions;
 use bollard::query_parameters::{CreateContainerOptions, CreateImageOptions, ListImagesOptions, RemoveImageOptions};
 use futures::TryStreamExt;
 use remuda_api::swarm::FORWARDER_IMAGE;
@@ -27,10 +26,7 @@ impl HoldImage {
 
     /// Nothing if somebody else just did it.
     pub(super) async fn import(engine: &Engine) -> Result<(), EngineError> {
-        let look = |docker: bollard::Docker| async move {
-            docker.inspect_image(Self::name(), None::<InspectImageOptions>).await
-        };
-        if engine.ask(LOOK_LIMIT, look).await.is_ok() {
+        if engine.inspect_image(Self::name()).await.is_ok() {
             return Ok(());
         }
         let options = CreateImageOptions {

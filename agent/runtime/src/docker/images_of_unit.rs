@@ -1,9 +1,7 @@
 //! Gets the image of a unit that is being created.
 
 use bollard::models::ImageConfig;
-use bollard::query_parameters::InspectImageOptions;
 
-use super::engine::LOOK_LIMIT;
 use super::images::ImageRequest;
 use super::shared::Job;
 use super::trouble::Trouble;
@@ -23,11 +21,7 @@ impl Job {
     pub(super) async fn entrypoint_of_image(&self) -> Result<Option<Vec<String>>, Trouble> {
         let image = self.spec.image.as_str();
         self.ensure_image(if self.spec.engine.pull == "never" { "never" } else { "missing" }).await?;
-        let found = self
-            .shared
-            .engine
-            .ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image, None::<InspectImageOptions>).await })
-            .await;
+        let found = self.shared.engine.inspect_image(image).await;
         let found = found.map_err(Trouble::of(format!("inspect image {image}")))?;
         Ok(found.config.and_then(|config| config.entrypoint))
     }
@@ -35,11 +29,7 @@ impl Job {
     /// The configuration of the image, which is pulled if the engine lacks it.
     pub(super) async fn image_config(&self) -> Result<ImageConfig, Trouble> {
         let image = self.spec.image.as_str();
-        let inspect = || {
-            self.shared
-                .engine
-                .ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image, None::<InspectImageOptions>).await })
-        };
+        let inspect = || self.shared.engine.inspect_image(image);
         let mut found = inspect().await;
         if found.as_ref().is_err_and(|error| error.is_missing()) {
             self.pull_missing().await?;

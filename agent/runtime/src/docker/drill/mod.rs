@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bollard::models::{ContainerState, ImageConfig};
 use bollard::query_parameters::CreateContainerOptions;
-use bollard::query_parameters::InspectImageOptions;
 use remuda_agent_model::action::UnitSpec;
 use remuda_agent_model::desired::unit_spec;
 use remuda_api::health::HealthCommand;
@@ -84,10 +83,7 @@ async fn get_images(shared: &Shared, spec: &UnitSpec) -> Result<ImageConfig, Str
     for (image, platform) in mounted.chain([(image, engine.platform.as_str())]).collect::<Vec<_>>() {
         shared.images.prefetch(ImageRequest { image, platform, pull }).await?;
     }
-    let found = shared
-        .engine
-        .ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(image, None::<InspectImageOptions>).await })
-        .await;
+    let found = shared.engine.inspect_image(image).await;
     Ok(found.map_err(|error| format!("inspect image {image}: {error}"))?.config.unwrap_or_default())
 }
 

@@ -1,7 +1,6 @@
 //! Queries about the images that the engine has.
 
 use bollard::models::ImageInspect;
-use bollard::query_parameters::InspectImageOptions;
 use bollard::query_parameters::ListImagesOptions;
 use remuda_api::image::Reference;
 
@@ -11,10 +10,7 @@ use crate::docker::engine::{Engine, EngineError, LOOK_LIMIT};
 const SEARCHED_MAX: usize = 300;
 
 pub(super) async fn inspect(engine: &Engine, name: &str) -> Result<Option<ImageInspect>, EngineError> {
-    match engine
-        .ask(LOOK_LIMIT, |docker| async move { docker.inspect_image(name, None::<InspectImageOptions>).await })
-        .await
-    {
+    match engine.inspect_image(name).await {
         Err(error) if error.is_missing() => Ok(None),
         found => found.map(Some),
     }
