@@ -113,7 +113,8 @@ impl State {
         let exits = self.live.get(&container.node_id).into_iter().flat_map(|live| live.exits.iter());
         match exits.rev().find(|exit| exit.name == container.name && exit.spec_revision == container.program()) {
             _ if !status.reason.is_empty() => status.reason.clone(),
-            Some(exit) => format!("the process exited (last reported code: {})", exit.code),
+            // The words before the code are those of a reason, because the Docker API reads `exitCode` from them.
+            Some(exit) => format!("the process exited with code {} (as last reported)", exit.code),
             None => "the process exited".to_owned(),
         }
     }

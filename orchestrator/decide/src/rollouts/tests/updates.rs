@@ -369,8 +369,8 @@ fn an_update_that_fails_by_a_quick_restart_names_the_exit_code() {
     }
     play.restarts.insert(container.name.clone(), 1);
     play.pass(1_000);
-    assert_eq!(play.web().rollout.reason, "s-web-1 failed: the process exited (last reported code: 137)");
-    let expected = "restart 1: the process exited (last reported code: 137)";
+    assert_eq!(play.web().rollout.reason, "s-web-1 failed: the process exited with code 137 (as last reported)");
+    let expected = "restart 1: the process exited with code 137 (as last reported)";
     assert!(play.state.events.iter().any(|event| event.message == expected));
 }
 
