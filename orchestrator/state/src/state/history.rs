@@ -112,9 +112,11 @@ impl State {
     pub fn exit_reason(&self, container: &Container, status: &ContainerStatus) -> String {
         let exits = self.live.get(&container.node_id).into_iter().flat_map(|live| live.exits.iter());
         match exits.rev().find(|exit| exit.name == container.name && exit.spec_revision == container.program()) {
-            _ if !status.reason.is_empty() => status.reason.clone(),
+            // In any other state, the reason describes the next run.
+            _ if status.state == "failed" && !status.reason.is_empty() => status.reason.clone(),
             // The words before the code are those of a reason, because the Docker API reads `exitCode` from them.
             Some(exit) => format!("the process exited with code {} (as last reported)", exit.code),
+            None if !status.reason.is_empty() => status.reason.clone(),
             None => "the process exited".to_owned(),
         }
     }

@@ -372,6 +372,10 @@ fn an_update_that_fails_by_a_quick_restart_names_the_exit_code() {
     assert_eq!(play.web().rollout.reason, "s-web-1 failed: the process exited with code 137 (as last reported)");
     let expected = "restart 1: the process exited with code 137 (as last reported)";
     assert!(play.state.events.iter().any(|event| event.message == expected));
+
+    let status = |state: &str| ContainerStatus { state: state.into(), reason: "next run".into(), ..Default::default() };
+    assert!(play.state.exit_reason(&container, &status("starting")).contains("exited with code 137"));
+    assert_eq!(play.state.exit_reason(&container, &status("failed")), "next run");
 }
 
 #[test]
