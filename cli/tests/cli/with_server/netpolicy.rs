@@ -55,6 +55,8 @@ fn the_environments_policy_is_set_printed_and_read_again() {
     assert_eq!(fleet.list(&["policy", "set", "--default", "allow", "--if-match", tag]).len(), 0);
     let stale = fleet.remuda(&["policy", "set", "--default", "deny", "--if-match", tag]);
     assert!(stale.code == 1 && stale.err.contains("network policy has changed"), "{}", stale.err);
+    let pasted = fleet.remuda(&["policy", "set", "--default", "deny", "--if-match", "“7”"]);
+    assert!(pasted.code == 1 && pasted.err.contains("If-Match"), "{}", pasted.err);
     assert_eq!(fleet.list(&["policy", "ls"]).len(), 0);
     assert_eq!(fleet.list(&["policy", "set", "-f", &fleet.folder.file("policy.yaml", printed)]), set);
     let said = fleet.done(&["env", "set", "isolation=stack", "policy_mode=audit"]);
