@@ -77,6 +77,10 @@ impl Blocks {
         self.contains_at(client, now_ms)
     }
 
+    pub(crate) fn contains_any(&self, clients: &NamedClients) -> bool {
+        clients.iter().flatten().any(|client| self.contains(*client))
+    }
+
     fn contains_at(&self, client: IpAddr, now_ms: impl Fn() -> u64) -> bool {
         let mut expiries = self.singles.expiries(client).chain(self.lists.expiries(client));
         // The unspecified address stands for an unreadable header entry, and lists of bogons contain it.
@@ -130,10 +134,7 @@ pub(crate) async fn unless_blocked<T>(
 ) -> Option<T> {
     // Boxed, so that a stream of a direct client has no memory for it.
     let blocked = clients.iter().any(Option::is_some).then(|| {
-        Box::pin(async move {
-            let is_blocked = |blocks: &Blocks| clients.iter().flatten().any(|client| blocks.contains(*client));
-            blocks.subscribe().wait_for(is_blocked).await.is_ok()
-        })
+        Box::pin(async move { blocks.subscribe().wait_for(|blocks| blocks.contains_any(&clients)).await.is_ok() })
     });
     let Some(blocked) = blocked else { return Some(work.await) };
     tokio::select! {

@@ -60,6 +60,8 @@ pub(crate) trait Origin: Send + Sync {
             Failure::NoBackend => (StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend),
             Failure::Client(error) => match error.kind() {
                 io::ErrorKind::TimedOut => (StatusCode::REQUEST_TIMEOUT, Reason::SlowBody),
+                // The client is blocked. The body of this response logs that, with the client's own address.
+                io::ErrorKind::PermissionDenied => return plain(StatusCode::FORBIDDEN),
                 io::ErrorKind::FileTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),
                 _ => (StatusCode::BAD_REQUEST, Reason::BadRequest),
             },

@@ -47,11 +47,15 @@ pub(crate) async fn handle(
     let (mut request, body) = request.into_parts();
     let is_http1 = request.version < Version::HTTP_2;
     let (mut encoder, mut must_close) = (None, false);
-    let upload = (!body.is_end_stream()).then(|| {
+    let mut upload = (!body.is_end_stream()).then(|| {
         let is_grpc = !is_http1 && headers::is_grpc(&request.headers);
         Box::new(Upload::new(body, (!is_grpc).then_some(record.client.shared().limits.stall_timeout), !is_http1))
     });
-    let mut response = match find_route(&mut record, &mut request) {
+    let found = find_route(&mut record, &mut request);
+    if let Some((upload, original)) = upload.as_mut().zip(record.original_client) {
+        upload.watch_blocks(&record.client.shared().blocks, record.client.named(original));
+    }
+    let mut response = match found {
         // Without middlewares, a request needs no boxed future.
         Ok((routed, Stack::Forward)) => forward(&mut record, &routed, &mut request, upload).await,
         Ok((routed, stack)) => {

@@ -13,7 +13,6 @@ mod upload;
 pub mod wire;
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -230,6 +229,7 @@ impl Outgoing<'_> {
         };
         let request = http2::request(self.parts, backend);
         let mut request = request.map_err(|error| Attempt::Sent(Fault::Client(wire::invalid(error))))?;
+        let failure = self.upload.as_mut().map(|upload| Arc::clone(upload.failure.insert(Arc::default())));
         let has_body = self.upload.take().map(|upload| *request.body_mut() = *upload).is_some();
         let mut error = match lease.sender.try_send_request(request).await {
             Ok(response) => {
@@ -245,10 +245,10 @@ impl Outgoing<'_> {
             self.upload = has_body.then(|| Box::new(request.into_body()));
             return Err(Attempt::Unsent(io::Error::other(error)));
         }
-        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
-        Err(Attempt::Sent(match cause {
-            Some(cause) if error.is_user() => Fault::Client(io::Error::new(cause.kind(), cause.to_string())),
-            _ => Fault::Unanswered(io::Error::other(error)),
+        // If the request's body fails, hyper reports only that the stream was reset.
+        Err(Attempt::Sent(match failure.as_ref().and_then(|failure| failure.get()) {
+            Some(cause) => Fault::Client(io::Error::new(cause.kind(), cause.to_string())),
+            None => Fault::Unanswered(io::Error::other(error)),
         }))
     }
 }

@@ -3,17 +3,19 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use remuda_sys::clock::boot_ns;
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::hold::{Held, too_large};
+use crate::blocks::{Blocks, NamedClients};
 
 /// Each byte earns the client this much waiting time, which makes the minimum rate 200 bytes per second.
 const CREDIT_PER_BYTE: Duration = Duration::from_millis(5);
@@ -34,14 +36,32 @@ pub(crate) struct Upload {
     /// What comes before `body`.
     held: Held,
     is_http2: bool,
+    /// Present if a trusted proxy has named the client, because the kernel cannot drop its packets then.
+    blocks: Option<(watch::Receiver<Blocks>, NamedClients)>,
+    /// Gets a copy of the error, for a backend connection that does not pass it on.
+    pub(super) failure: Option<Arc<OnceLock<io::Error>>>,
     /// Gets the time of each frame, in nanoseconds since boot, if the response is timed.
     pub(crate) last_frame_ns: Option<Arc<AtomicU64>>,
 }
 
 impl Upload {
     pub(crate) fn new(body: Incoming, timeout: Option<Duration>, is_http2: bool) -> Upload {
-        let (credit, held) = (timeout.unwrap_or_default(), Held::default());
-        Upload { body: Some(body), credit_max: timeout, credit, deadline: None, held, is_http2, last_frame_ns: None }
+        Upload {
+            body: Some(body),
+            credit_max: timeout,
+            credit: timeout.unwrap_or_default(),
+            deadline: None,
+            held: Held::default(),
+            is_http2,
+            blocks: None,
+            failure: None,
+            last_frame_ns: None,
+        }
+    }
+
+    /// Makes it fail with [`io::ErrorKind::PermissionDenied`] at the first frame after one of `clients` is blocked.
+    pub(crate) fn watch_blocks(&mut self, blocks: &watch::Sender<Blocks>, clients: NamedClients) {
+        self.blocks = clients.iter().any(Option::is_some).then(|| (blocks.subscribe(), clients));
     }
 
     /// Reads up to `memory_bytes` now, unless the body is known to be longer. Makes it fail after `max_bytes`, with
@@ -70,6 +90,21 @@ impl Upload {
         self.held.is_whole || !self.held.data.is_empty()
     }
 
+    fn check_blocks(&self) -> io::Result<()> {
+        let is_blocked = self.blocks.as_ref().is_some_and(|(blocks, clients)| blocks.borrow().contains_any(clients));
+        if is_blocked { Err(io::ErrorKind::PermissionDenied.into()) } else { Ok(()) }
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if let Some(frame) = self.held.next_piece() {
+            return Poll::Ready(Some(self.check_blocks().map(|()| frame)));
+        }
+        let frame = ready!(self.poll_client(cx)).transpose()?;
+        self.last_frame_ns.iter().for_each(|time_ns| time_ns.store(boot_ns(), Relaxed));
+        frame.iter().filter_map(Frame::data_ref).try_for_each(|data| self.held.count(data))?;
+        Poll::Ready(frame.map(Ok))
+    }
+
     fn poll_client(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
@@ -87,6 +122,7 @@ impl Upload {
         if data.is_none() && self.is_http2 && (body.size_hint().lower() > 0 || !body.is_end_stream()) {
             return Poll::Ready(Some(Err(io::Error::other("the request body is incomplete"))));
         }
+        self.check_blocks()?;
         if let (Some(data), Some(credit_max)) = (&data, self.credit_max) {
             self.credit = credit_max.min(self.credit + CREDIT_PER_BYTE * data.len() as u32);
         }
@@ -99,13 +135,11 @@ impl Body for Upload {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        if let Some(frame) = self.held.next_piece() {
-            return Poll::Ready(Some(Ok(frame)));
+        let frame = ready!(self.poll_next(cx));
+        if let (Some(Err(error)), Some(failure)) = (&frame, &self.failure) {
+            let _ = failure.set(io::Error::new(error.kind(), error.to_string()));
         }
-        let frame = ready!(self.poll_client(cx)).transpose()?;
-        self.last_frame_ns.iter().for_each(|time_ns| time_ns.store(boot_ns(), Relaxed));
-        frame.iter().filter_map(Frame::data_ref).try_for_each(|data| self.held.count(data))?;
-        Poll::Ready(frame.map(Ok))
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {

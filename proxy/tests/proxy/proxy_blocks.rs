@@ -1,8 +1,8 @@
 //! Blocked clients behind a trusted proxy.
 
 use remuda_proxy::control::BlockUpdate;
-use remuda_routes::{EntryPoint, Protocol};
-use tokio::io::AsyncWriteExt;
+use remuda_routes::{BackendProtocol, EntryPoint, Protocol};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::fixture::*;
@@ -142,4 +142,61 @@ async fn a_block_aborts_the_response_in_progress_of_its_client() {
     for (mut stream, rest) in downloads {
         assert_eq!(read_to_end(&mut stream).await, rest);
     }
+}
+
+#[tokio::test]
+async fn a_block_aborts_the_upload_in_progress_of_its_client() {
+    let (report, mut received) = tokio::sync::mpsc::unbounded_channel();
+    let upload = listen(move |mut stream| {
+        let report = report.clone();
+        async move {
+            read_until(&mut stream, "first").await;
+            report.send(true).unwrap();
+            report.send(stream.read_exact(&mut [0; 4]).await.is_ok()).unwrap();
+        }
+    });
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[upload.await]);
+    trust_loopback(&mut ingress).await;
+    let mut uploads = Vec::new();
+    for (client, is_complete) in [("192.0.2.1", false), ("192.0.2.7", true)] {
+        let mut stream = TcpStream::connect(ingress.http).await.unwrap();
+        let start =
+            format!("PUT / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 9\r\nX-Forwarded-For: {client}\r\n\r\nfirst");
+        stream.write_all(start.as_bytes()).await.unwrap();
+        soon(received.recv()).await.unwrap();
+        uploads.push((stream, is_complete));
+    }
+    block(&mut ingress, &["192.0.2.1"], 0).await;
+    for (mut stream, is_complete) in uploads {
+        stream.write_all(b"last").await.unwrap();
+        assert_eq!(soon(received.recv()).await, Some(is_complete));
+    }
+}
+
+#[tokio::test]
+async fn an_aborted_upload_is_not_blamed_on_an_http2_backend() {
+    let (report, mut received) = tokio::sync::mpsc::unbounded_channel();
+    let upload = listen(move |stream| {
+        let report = report.clone();
+        async move {
+            let (mut connection, mut open) = (h2::server::handshake(stream).await.unwrap(), Vec::new());
+            while let Some(Ok(exchange)) = connection.accept().await {
+                open.push(exchange);
+                report.send(()).unwrap();
+            }
+        }
+    });
+    let mut ingress = Ingress::start().await;
+    ingress.route("site", "Host(`a.test`)", &[upload.await]);
+    ingress.config.upstreams.get_mut("site").unwrap().protocol = BackendProtocol::H2c;
+    ingress.config.settings.access_log = true;
+    trust_loopback(&mut ingress).await;
+    let mut stream = TcpStream::connect(ingress.http).await.unwrap();
+    let start = "PUT / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 9\r\nX-Forwarded-For: 192.0.2.1\r\n\r\nfirst";
+    stream.write_all(start.as_bytes()).await.unwrap();
+    soon(received.recv()).await.unwrap();
+    block(&mut ingress, &["192.0.2.1"], 0).await;
+    stream.write_all(b"last").await.unwrap();
+    ingress.wait_for_log(r#""status":403"#).await;
 }
