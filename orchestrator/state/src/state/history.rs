@@ -111,12 +111,14 @@ impl State {
     /// its runtime may have reported no code for that run.
     pub fn exit_reason(&self, container: &Container, status: &ContainerStatus) -> String {
         let exits = self.live.get(&container.node_id).into_iter().flat_map(|live| live.exits.iter());
+        // If `container` still has its status from before the restart, that rules out the exits of earlier runs.
+        let before = container.status.as_ref().filter(|before| before.restarts < status.restarts);
+        let exits = exits.filter(|exit| before.is_none_or(|before| exit.started >= before.started));
         match exits.rev().find(|exit| exit.name == container.name && exit.spec_revision == container.program()) {
             // In any other state, the reason describes the next run.
             _ if status.state == "failed" && !status.reason.is_empty() => status.reason.clone(),
             // The words before the code are those of a reason, because the Docker API reads `exitCode` from them.
             Some(exit) => format!("the process exited with code {} (as last reported)", exit.code),
-            None if !status.reason.is_empty() => status.reason.clone(),
             None => "the process exited".to_owned(),
         }
     }

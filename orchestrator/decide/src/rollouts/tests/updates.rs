@@ -364,7 +364,8 @@ fn an_update_that_fails_by_a_quick_restart_names_the_exit_code() {
     play.pass(1_000);
     let container = play.state.containers["s-web-1"].clone();
     for (program, code) in [(container.program(), 137), (container.program() - 1, 143)] {
-        let exit = remuda_api::link::ContainerExit::new(container.name.clone(), String::new(), program, code);
+        let started = container.status.as_ref().unwrap().started.clone();
+        let exit = remuda_api::link::ContainerExit::new(container.name.clone(), started, program, code);
         play.state.add_exit(container.node_id, exit);
     }
     play.restarts.insert(container.name.clone(), 1);
@@ -376,6 +377,10 @@ fn an_update_that_fails_by_a_quick_restart_names_the_exit_code() {
     let status = |state: &str| ContainerStatus { state: state.into(), reason: "next run".into(), ..Default::default() };
     assert!(play.state.exit_reason(&container, &status("starting")).contains("exited with code 137"));
     assert_eq!(play.state.exit_reason(&container, &status("failed")), "next run");
+    let later = ContainerStatus { started: "9".into(), restarts: 1, ..status("running") };
+    let later = crate::state::Container { status: Some(later), ..(*container).clone() };
+    let restarted = ContainerStatus { restarts: 2, ..status("running") };
+    assert_eq!(play.state.exit_reason(&later, &restarted), "the process exited", "that run has no reported code");
 }
 
 #[test]
