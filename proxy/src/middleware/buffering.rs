@@ -31,8 +31,11 @@ pub(super) async fn on_response(limits: &Buffering, exchange: &mut Exchange, res
     let memory_bytes = if is_stream { 0 } else { limits.memory_response_bytes.unwrap_or(MEMORY_DEFAULT_BYTES) };
     let Err(error) = response.body_mut().limit(memory_bytes, max_bytes).await else { return };
     let (status, reason) = match error.kind() {
-        // The client was blocked during its upload.
-        io::ErrorKind::PermissionDenied => (StatusCode::FORBIDDEN, Reason::Blocked),
+        // The client was blocked during its upload, which the body of this response logs.
+        io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
+            (*response, exchange.encoder) = (plain(StatusCode::FORBIDDEN), None);
+            return;
+        }
         io::ErrorKind::FileTooLarge => (StatusCode::INTERNAL_SERVER_ERROR, Reason::BodyTooLarge),
         _ => (StatusCode::BAD_GATEWAY, Reason::BackendFailed),
     };
