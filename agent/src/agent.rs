@@ -17,7 +17,7 @@ use crate::freshness::Freshness;
 pub use crate::handles::Agent;
 use crate::health::rota::Verdicts;
 use crate::health::{checks, kept};
-use crate::ingress::upgrade;
+use crate::ingress::{ProxyHits, upgrade};
 use crate::kernel::{Kernel, KernelOptions, running_abi};
 use crate::link::{self, Identity};
 use crate::names::Names;
@@ -184,6 +184,7 @@ async fn serve(
         stats,
         volumes: handle,
         loads: Arc::default(),
+        proxy_hits: ProxyHits::default(),
         health: runner.health(),
         shutdown: Shutdown { phase: reconciler.shutdown.clone(), engine: host.engine.clone() },
         node_id,

@@ -7,6 +7,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use crate::dataplane::LEFT;
 use crate::health::checks;
+use crate::ingress::ProxyHits;
 use crate::kernel::xdp;
 use crate::link::Identity;
 use crate::options::{AgentOptions, FlowRates};
@@ -42,6 +43,7 @@ pub struct Agent {
     /// None without Docker or without a server.
     pub(crate) volumes: Option<remuda_agent_volumes::Volumes>,
     pub(crate) loads: Arc<remuda_agent_balance::load::Exchange>,
+    pub(crate) proxy_hits: ProxyHits,
     pub(crate) health: Health,
     pub(crate) shutdown: Shutdown,
 }
@@ -52,7 +54,7 @@ impl Agent {
         let (options, runtimes) = (self.options.clone(), self.parts.runtimes.clone());
         let host = HostHandles { options, runtimes, peers: self.peers.clone() };
         let (uplinks, shown, lately) = (self.parts.uplinks.clone(), self.shown.clone(), self.lately.clone());
-        Observer { node_id: self.node_id, uplinks, shown, lately, host }
+        Observer { node_id: self.node_id, uplinks, shown, lately, proxy_hits: self.proxy_hits.clone(), host }
     }
 
     /// What kernel maps did not take: map, reason, how often.

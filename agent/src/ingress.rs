@@ -5,6 +5,7 @@
 
 mod blocks;
 mod config;
+mod hits;
 pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,8 @@ use tokio::time::timeout;
 
 use self::blocks::BlockSender;
 use self::config::Assembly;
+use self::hits::HitReader;
+pub(crate) use self::hits::ProxyHits;
 use crate::observed::UnitState;
 use crate::problems::Problems;
 use crate::runtime::Runtimes;
@@ -44,6 +47,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 struct Proxy {
     client: Client,
     blocks: BlockSender,
+    hits: HitReader,
     /// The changes that the proxy has not acknowledged.
     pending: Touched,
     failing_since: Option<Instant>,
@@ -86,10 +90,14 @@ pub(crate) async fn run(
     runtimes: Arc<Runtimes>,
     problems: Problems,
     unconfigured: Unconfigured,
+    hits: ProxyHits,
 ) {
     let (mut assembly, mut proxies) = (Assembly::default(), BTreeMap::new());
     loop {
         let held = assignments.borrow_and_update().clone();
+        if let Some(held) = &held {
+            hits.retain(held.told.block_sets());
+        }
         let Some(held) = held.filter(|held| containers(&held.told).next().is_some()) else {
             (assembly, proxies) = (Assembly::default(), BTreeMap::new());
             problems.clear(ABOUT);
@@ -113,6 +121,7 @@ pub(crate) async fn run(
             let new = || Proxy {
                 client: client(&runtimes, &container.name),
                 blocks: BlockSender::new(client(&runtimes, &container.name)),
+                hits: HitReader::new(client(&runtimes, &container.name)),
                 pending: Touched::default(),
                 failing_since: None,
                 rejected: Vec::new(),
@@ -122,6 +131,7 @@ pub(crate) async fn run(
             proxy.pending.extend(&touched);
             if is_running {
                 errors.extend(proxy.update(container, &assembly, &held.told).await);
+                proxy.read_hits(&hits).await;
             } else {
                 proxy.failing_since.get_or_insert_with(Instant::now);
                 proxy.is_unconfigured = !assembly.is_complete();
@@ -144,6 +154,13 @@ pub(crate) async fn run(
 }
 
 impl Proxy {
+    async fn read_hits(&mut self, hits: &ProxyHits) {
+        if self.failing_since.is_none() && self.blocks.has_sets() {
+            // An older proxy counts no hits. Any other failure also shows in the next update.
+            let _ = timeout(REQUEST_TIMEOUT, self.hits.exchange(hits)).await;
+        }
+    }
+
     /// Sends what changed. Returns a problem to report.
     async fn update(&mut self, container: &Container, assembly: &Assembly, assignment: &Told) -> Option<String> {
         // Blocks come first, so that a new proxy has them when it opens its ports. Routes follow even if they fail.

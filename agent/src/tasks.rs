@@ -96,8 +96,8 @@ pub(crate) fn start(runner: &mut Runner, host: &Host, agent: &Agent, reconciler:
     // It follows the source, because the reconcile loop may be busy. The interval removes expired blocks.
     let schedule = Schedule::every(SECOND).or_on(assignments.clone());
     runner.task("blocks").repeat(blocks::BlockWriter::new(parts.dataplane(), assignments.clone()), schedule);
-    let unconfigured = reconciler.unconfigured_proxies.clone();
-    runner.task("ingress").run(ingress::run(assignments, runtimes.clone(), problems.clone(), unconfigured));
+    let (unconfigured, hits) = (reconciler.unconfigured_proxies.clone(), agent.proxy_hits.clone());
+    runner.task("ingress").run(ingress::run(assignments, runtimes.clone(), problems.clone(), unconfigured, hits));
     runner.task("resource usage").run(usage);
     runner.task("heap trimming").repeat(heap::Trimmer::new(shown.clone()), Schedule::on(shown.clone()));
     runner.task("health checks").run(checks::run_with(shown.clone(), checks, tunnel::ping));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ipnetwork::IpNetwork;
 use remuda_sys::clock::now_ms;
@@ -22,6 +23,18 @@ pub struct BlockUpdate {
     pub exempt: Option<Vec<IpNetwork>>,
 }
 
+/// The rejected requests and aborted transfers of blocked clients, by the ID of a set in a [`BlockUpdate`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BlockHits {
+    /// Every set with hits is listed, because this is the first exchange on the connection. Later ones list only the
+    /// sets whose total has changed.
+    pub is_complete: bool,
+    /// By ID: the total, and the part of it that this proxy has counted since the last exchange.
+    pub sets: BTreeMap<String, (u64, u64)>,
+}
+
 /// An immutable snapshot. Single networks have their own table, so that one block does not sort the lists again.
 #[derive(Clone, Default)]
 pub(crate) struct Blocks {
@@ -32,25 +45,49 @@ pub(crate) struct Blocks {
 
 /// The sets from which [`Blocks`] are built.
 #[derive(Default)]
-pub(crate) struct BlockSets(BTreeMap<String, (Vec<IpNetwork>, u64)>);
+pub(crate) struct BlockSets(BTreeMap<String, Set>);
 
-/// Sorted by first address, and then from the largest network to the smallest.
 #[derive(Default)]
-struct Ranges(Vec<Range>);
+struct Set {
+    networks: Vec<IpNetwork>,
+    expires_ms: u64,
+    /// The hits since the last exchange.
+    new_hits: Arc<AtomicU64>,
+    /// The hits until the last exchange, including those of the host's other proxies.
+    total_hits: u64,
+}
+
+#[derive(Default)]
+struct Ranges {
+    /// Sorted by first address, and then from the largest network to the smallest.
+    sorted: Vec<Range>,
+    /// [`Set::new_hits`] of each set.
+    counters: Vec<Arc<AtomicU64>>,
+}
 
 struct Range {
     network: IpNetwork,
     expires_ms: u64,
     /// The position of the nearest earlier range that contains this one.
     parent: Option<u32>,
+    /// The position of its set's counter.
+    counter: u32,
+}
+
+impl Range {
+    fn is_in_force(&self, now_ms: impl Fn() -> u64) -> bool {
+        self.expires_ms == 0 || self.expires_ms > now_ms()
+    }
 }
 
 impl Ranges {
-    fn new(networks: impl Iterator<Item = (IpNetwork, u64)>) -> Arc<Ranges> {
-        let range = |(network, expires_ms): (IpNetwork, u64)| {
-            Some(Range { network: IpNetwork::new(network.network(), network.prefix()).ok()?, expires_ms, parent: None })
-        };
-        let mut ranges: Vec<Range> = networks.filter_map(range).collect();
+    fn new<'a>(sets: impl IntoIterator<Item = &'a Set>) -> Arc<Ranges> {
+        let (mut ranges, mut counters) = (Vec::new(), Vec::new());
+        for (counter, set) in (0..).zip(sets) {
+            let networks = set.networks.iter().filter_map(|one| IpNetwork::new(one.network(), one.prefix()).ok());
+            ranges.extend(networks.map(|network| Range { network, expires_ms: set.expires_ms, parent: None, counter }));
+            counters.push(set.new_hits.clone());
+        }
         ranges.sort_unstable_by_key(|range| (range.network.ip(), range.network.prefix()));
         ranges.shrink_to_fit();
         let mut enclosing: Vec<(u32, IpNetwork)> = Vec::new();
@@ -59,15 +96,15 @@ impl Ranges {
             range.parent = enclosing.last().map(|(position, _)| *position);
             enclosing.push((position, range.network));
         }
-        Arc::new(Ranges(ranges))
+        Arc::new(Ranges { sorted: ranges, counters })
     }
 
-    /// The expiry of each range that contains `address`. Networks nest, so these are among the last range that starts
-    /// at or before it and that range's parents.
-    fn expiries(&self, address: IpAddr) -> impl Iterator<Item = u64> {
-        let last = self.0[..self.0.partition_point(|range| range.network.ip() <= address)].last();
-        let chain = std::iter::successors(last, |range| self.0.get(range.parent? as usize));
-        chain.filter(move |range| range.network.contains(address)).map(|range| range.expires_ms)
+    /// The ranges that contain `address`. Networks nest, so these are among the last range that starts at or before it
+    /// and that range's parents.
+    fn containing(&self, address: IpAddr) -> impl Iterator<Item = &Range> {
+        let last = self.sorted[..self.sorted.partition_point(|range| range.network.ip() <= address)].last();
+        let chain = std::iter::successors(last, |range| self.sorted.get(range.parent? as usize));
+        chain.filter(move |range| range.network.contains(address))
     }
 }
 
@@ -82,11 +119,25 @@ impl Blocks {
     }
 
     fn contains_at(&self, client: IpAddr, now_ms: impl Fn() -> u64) -> bool {
-        let mut expiries = self.singles.expiries(client).chain(self.lists.expiries(client));
+        let mut ranges = self.singles.containing(client).chain(self.lists.containing(client));
         // The unspecified address stands for an unreadable header entry, and lists of bogons contain it.
-        expiries.any(|expires_ms| expires_ms == 0 || expires_ms > now_ms())
+        ranges.any(|range| range.is_in_force(&now_ms))
             && !client.is_unspecified()
-            && self.exempt.expiries(client).next().is_none()
+            && self.exempt.containing(client).next().is_none()
+    }
+
+    /// Counts a hit for each set with the most specific network that blocks `client`, as the dataplane does.
+    pub(crate) fn count_hit(&self, client: IpAddr, now_ms: u64) {
+        let matches = || {
+            [&self.singles, &self.lists].into_iter().flat_map(move |table| {
+                let in_force = table.containing(client).filter(move |range| range.is_in_force(|| now_ms));
+                in_force.map(move |range| (range.network.prefix(), &table.counters[range.counter as usize]))
+            })
+        };
+        let longest = matches().map(|(prefix, _)| prefix).max();
+        for (_, counter) in matches().filter(|(prefix, _)| Some(*prefix) == longest) {
+            counter.fetch_add(1, Relaxed);
+        }
     }
 }
 
@@ -98,18 +149,20 @@ impl BlockSets {
             return None;
         }
         if is_complete {
-            self.0.clear();
+            self.0.retain(|id, _| sets.contains_key(id));
         }
         let (mut singles_changed, mut lists_changed) = (is_complete, is_complete);
-        for (id, set) in sets {
-            let new_len = set.0.len();
-            let old = if new_len == 0 { self.0.remove(&id) } else { self.0.insert(id, set) };
-            for len in [new_len, old.map_or(0, |(networks, _)| networks.len())] {
+        for (id, (networks, expires_ms)) in sets {
+            let old = self.0.remove(&id).unwrap_or_default();
+            for len in [networks.len(), old.networks.len()] {
                 singles_changed |= len == 1;
                 lists_changed |= len > 1;
             }
+            if !networks.is_empty() {
+                self.0.insert(id, Set { networks, expires_ms, ..old });
+            }
         }
-        let never_expiring = |networks: Vec<IpNetwork>| Ranges::new(networks.into_iter().map(|network| (network, 0)));
+        let never_expiring = |networks| Ranges::new([&Set { networks, ..Set::default() }]);
         Some(Blocks {
             singles: if singles_changed { self.ranges(|len| len == 1) } else { current.singles.clone() },
             lists: if lists_changed { self.ranges(|len| len > 1) } else { current.lists.clone() },
@@ -118,8 +171,20 @@ impl BlockSets {
     }
 
     fn ranges(&self, has_len: fn(usize) -> bool) -> Arc<Ranges> {
-        let sets = self.0.values().filter(|(networks, _)| has_len(networks.len()));
-        Ranges::new(sets.flat_map(|(networks, expires_ms)| networks.iter().map(|network| (*network, *expires_ms))))
+        Ranges::new(self.0.values().filter(|set| has_len(set.networks.len())))
+    }
+
+    /// Raises the totals to at least `totals`, and then adds the new hits to them.
+    pub(crate) fn exchange_hits(&mut self, totals: &BTreeMap<String, u64>, is_complete: bool) -> BlockHits {
+        let mut sets = BTreeMap::new();
+        for (id, set) in &mut self.0 {
+            let (before, new) = (set.total_hits, set.new_hits.swap(0, Relaxed));
+            set.total_hits = before.max(totals.get(id).copied().unwrap_or(0)).saturating_add(new);
+            if set.total_hits > before || (is_complete && before > 0) {
+                sets.insert(id.clone(), (set.total_hits, new));
+            }
+        }
+        BlockHits { is_complete, sets }
     }
 }
 
@@ -183,6 +248,46 @@ mod tests {
             ("2001:db9::", 0, false),
         ] {
             assert_eq!(has(&blocks, address, now_ms), expected, "{address} at {now_ms}");
+        }
+    }
+
+    fn totals(sets: &mut BlockSets) -> serde_json::Value {
+        let hits = sets.exchange_hits(&BTreeMap::new(), true).sets;
+        hits.into_iter().map(|(id, (total, _))| (id, total)).collect()
+    }
+
+    #[test]
+    fn a_hit_counts_for_every_set_with_the_most_specific_network_in_force() {
+        let mut sets = BlockSets::default();
+        let all = update(&[
+            ("wide", &["10.0.0.0/8"], 0),
+            ("brief", &["10.1.2.3"], 100),
+            ("one", &["10.1.0.0/16"], 0),
+            ("list", &["10.1.0.0/16", "2001:db8::/32"], 0),
+        ]);
+        let blocks = sets.apply(&Blocks::default(), all).unwrap();
+        for (client, now_ms) in [("10.1.2.3", 99), ("10.1.2.3", 100), ("2001:db8::1", 0), ("192.0.2.1", 0)] {
+            blocks.count_hit(client.parse().unwrap(), now_ms);
+        }
+        assert_eq!(totals(&mut sets), serde_json::json!({"brief": 1, "one": 1, "list": 2}));
+    }
+
+    #[test]
+    fn a_set_keeps_its_hits_until_it_is_removed() {
+        let (mut sets, client) = (BlockSets::default(), "192.0.2.1".parse().unwrap());
+        let complete = |sets| BlockUpdate { is_complete: true, ..update(sets) };
+        let mut blocks = Blocks::default();
+        for (change, expected) in [
+            (update(&[("a", &["192.0.2.1"], 0)]), Some(1)),
+            (update(&[("a", &["192.0.2.1", "192.0.2.2"], 9)]), Some(2)),
+            (complete(&[("a", &["192.0.2.1"], 0)]), Some(3)),
+            (update(&[("a", &[], 0)]), None),
+            (update(&[("a", &["192.0.2.1"], 0)]), Some(1)),
+            (complete(&[]), None),
+        ] {
+            blocks = sets.apply(&blocks, change).unwrap();
+            blocks.count_hit(client, 0);
+            assert_eq!(totals(&mut sets)["a"].as_u64(), expected);
         }
     }
 

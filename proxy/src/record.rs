@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use http::HeaderValue;
 use remuda_routes::{EntryPoint, Settings};
+use remuda_sys::clock::now_ms;
 
 use crate::activity::Activity;
 use crate::backend::Logins;
@@ -54,7 +55,9 @@ impl Client {
         self.named(original).into_iter().flatten().find(|client| self.shared().blocks.borrow().contains(*client))
     }
 
+    /// Also counts a hit for the client's block.
     pub(crate) fn log_blocked(&self, client: IpAddr) {
+        self.shared().blocks.borrow().count_hit(client, now_ms());
         self.shared().log.error(Reason::Blocked, client, "the client is blocked");
     }
 

@@ -23,6 +23,11 @@ impl BlockSender {
         BlockSender { client, sent: None }
     }
 
+    /// Whether the proxy has acknowledged any set.
+    pub(super) fn has_sets(&self) -> bool {
+        self.sent.as_ref().is_some_and(|(sets, _)| !sets.is_empty())
+    }
+
     /// Sends the sets that changed, or all if the proxy has restarted. It is safe to cancel.
     pub(super) async fn send(&mut self, assignment: &Told, settings: &Settings) -> io::Result<()> {
         let has_trusted_proxies = !settings.trusted_proxies.is_empty() || !settings.proxy_protocol_from.is_empty();

@@ -39,6 +39,7 @@ use remuda_api::see::{FlowFilter, Question};
 use serde::Serialize;
 use tokio::sync::{broadcast, mpsc, watch};
 
+use crate::ingress::ProxyHits;
 use crate::kernel::live::LiveMaps;
 pub(crate) use checkup::HostHandles;
 pub(crate) use names::Names;
@@ -57,6 +58,7 @@ pub(crate) struct Observer {
     pub(crate) uplinks: Vec<String>,
     pub(crate) shown: watch::Receiver<Arc<Shown>>,
     pub(crate) lately: drops::Lately,
+    pub(crate) proxy_hits: ProxyHits,
     pub(crate) host: HostHandles,
 }
 
@@ -96,7 +98,7 @@ pub(crate) async fn answer(agent: &Observer, question: &str, lines: &mpsc::Sende
             let hits = look(agent, move |maps, _, _| {
                 Ok(hits_by_set(&sets, maps.block_hits().map_err(|error| format!("read the block hits: {error}"))?))
             });
-            say_all(lines, hits.await?).await
+            say_all(lines, [hits.await?, agent.proxy_hits.rows()].concat()).await
         }
         Question::Clients { limit } => {
             let desired = agent.shown.borrow().desired.clone().ok_or("this host has no assignment yet")?;

@@ -154,14 +154,14 @@ impl Client {
     }
 }
 
-/// One row of an agent's reply to [`crate::see::Question::BlockHits`].
+/// One row of an agent's reply to [`crate::see::Question::BlockHits`]. The rows of one set add up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct SetHits {
     /// A [`crate::assignment::BlockSet::id`].
     pub id: String,
-    /// Dropped packets. Never 0.
+    /// Dropped packets, or requests that the ingress rejected or aborted. Never 0.
     pub hits: u64,
 }
 

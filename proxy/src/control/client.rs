@@ -1,5 +1,6 @@
 //! The agent's side of the control socket.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net;
@@ -11,7 +12,7 @@ use tokio::io::BufReader;
 use tokio::net::UnixStream;
 
 use super::message::{Applied, Request, Status, read_line, write_line};
-use crate::blocks::BlockUpdate;
+use crate::blocks::{BlockHits, BlockUpdate};
 use crate::metrics::Stats;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,6 +38,7 @@ enum Call<'a> {
     ExchangeLoad(&'a [(u32, u32)]),
     Drain,
     Blocks(&'a BlockUpdate),
+    ExchangeBlockHits(&'a BTreeMap<String, u64>),
 }
 
 /// Connects to the control socket of that name in the calling thread's network namespace.
@@ -91,6 +93,12 @@ impl Client {
         self.call(&Call::Blocks(update)).await
     }
 
+    /// Raises the total hits of these block sets to at least the given numbers, adds the hits since the last call of
+    /// any client, and returns the result. The proxy ignores a set that it does not have.
+    pub async fn exchange_block_hits(&mut self, totals: &BTreeMap<String, u64>) -> io::Result<BlockHits> {
+        self.call(&Call::ExchangeBlockHits(totals)).await
+    }
+
     async fn call<T: DeserializeOwned>(&mut self, call: &Call<'_>) -> io::Result<T> {
         let attempts = async {
             // The session is out of `self` during a call, so a cancelled call leaves no half-written request behind.
@@ -123,6 +131,7 @@ impl Session {
             Call::ExchangeLoad(weights) => Request::ExchangeLoad(weights.to_vec()),
             Call::Drain => Request::Drain,
             Call::Blocks(update) => Request::Blocks((*update).clone()),
+            Call::ExchangeBlockHits(totals) => Request::ExchangeBlockHits((*totals).clone()),
         };
         write_line(&mut self.stream, serde_json::to_vec(&request)?).await?;
         let reply: Result<T, String> = serde_json::from_slice(&read_line(&mut self.stream).await?)?;

@@ -24,6 +24,7 @@ pub(super) enum Request {
     ExchangeLoad(Vec<(u32, u32)>),
     Drain,
     Blocks(BlockUpdate),
+    ExchangeBlockHits(BTreeMap<String, u64>),
 }
 
 /// The reply to an update, which is live by then.

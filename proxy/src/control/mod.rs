@@ -10,5 +10,5 @@ pub use client::{Client, connect};
 pub use message::{Applied, Status};
 pub(crate) use server::Controller;
 
-pub use crate::blocks::BlockUpdate;
+pub use crate::blocks::{BlockHits, BlockUpdate};
 pub use crate::metrics::Stats;

@@ -86,6 +86,7 @@ impl Controller {
     }
 
     async fn answer(self: Arc<Self>, mut stream: BufReader<UnixStream>, id: u64) -> io::Result<()> {
+        let mut has_read_hits = false;
         loop {
             let line = read_line(&mut stream).await?;
             let (request, is_large) = (serde_json::from_slice(&line), line.len() > LARGE_REQUEST_BYTES);
@@ -93,6 +94,10 @@ impl Controller {
             let reply = match request {
                 Ok(Request::Update(update)) => encode(self.apply(*update, id).await),
                 Ok(Request::Blocks(update)) => encode(Ok(self.change_blocks(update, id).await)),
+                Ok(Request::ExchangeBlockHits(totals)) => {
+                    let is_first = !std::mem::replace(&mut has_read_hits, true);
+                    encode(Ok(self.blocks.lock().await.0.exchange_hits(&totals, is_first)))
+                }
                 Ok(Request::Status) => encode(Ok(self.status().await)),
                 Ok(Request::Drain) => {
                     self.shared.is_draining.store(true, Relaxed);

@@ -1,7 +1,9 @@
 //! Blocked clients behind a trusted proxy.
 
+use std::collections::BTreeMap;
+
 use remuda_proxy::control::BlockUpdate;
-use remuda_routes::{BackendProtocol, EntryPoint, Protocol};
+use remuda_routes::{BackendProtocol, Buffering, EntryPoint, Middleware, Protocol};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -18,6 +20,12 @@ fn update(is_complete: bool, networks: &[&str], expires_ms: u64) -> BlockUpdate 
 
 async fn block(ingress: &mut Ingress, networks: &[&str], expires_ms: u64) {
     assert!(ingress.control.change_blocks(&update(true, networks, expires_ms)).await.unwrap());
+}
+
+/// The hits of the set that [`block`] sends.
+async fn hits(ingress: &Ingress) -> u64 {
+    let hits = control_client(&ingress.socket).exchange_block_hits(&BTreeMap::new()).await.unwrap();
+    hits.sets.get("set").map_or(0, |(total, _)| *total)
 }
 
 async fn trust_loopback(ingress: &mut Ingress) {
@@ -49,6 +57,7 @@ async fn a_blocked_client_gets_403_on_an_open_connection_that_others_keep_using(
         assert_eq!(status(client).await, 200, "{client}");
     }
     ingress.wait_for_log(r#""client":"192.0.2.1","error":"blocked""#).await;
+    assert_eq!(hits(&ingress).await, 4);
 
     let mut exempt = BlockUpdate::default();
     exempt.exempt = Some(vec!["192.0.2.2".parse().unwrap()]);
@@ -112,6 +121,7 @@ async fn a_block_closes_the_streams_and_tunnels_of_its_client() {
         stream.write_all(b"ping").await.unwrap();
         read_until(stream, "ping").await;
     }
+    assert_eq!(hits(&ingress).await, 3);
 }
 
 #[tokio::test]
@@ -142,6 +152,7 @@ async fn a_block_aborts_the_response_in_progress_of_its_client() {
     for (mut stream, rest) in downloads {
         assert_eq!(read_to_end(&mut stream).await, rest);
     }
+    assert_eq!(hits(&ingress).await, 1);
 }
 
 #[tokio::test]
@@ -172,6 +183,37 @@ async fn a_block_aborts_the_upload_in_progress_of_its_client() {
         stream.write_all(b"last").await.unwrap();
         assert_eq!(soon(received.recv()).await, Some(is_complete));
     }
+    ingress.wait_for_log(r#""error":"blocked""#).await;
+    assert_eq!(hits(&ingress).await, 1);
+}
+
+#[tokio::test]
+async fn an_aborted_upload_with_a_buffered_response_counts_once() {
+    let (report, mut received) = tokio::sync::mpsc::unbounded_channel();
+    let upload = listen(move |mut stream| {
+        let report = report.clone();
+        async move {
+            read_until(&mut stream, "first").await;
+            stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nearly\r\n").await.unwrap();
+            report.send(true).unwrap();
+            report.send(stream.read_exact(&mut [0; 4]).await.is_ok()).unwrap();
+        }
+    });
+    let mut ingress = Ingress::start().await;
+    let limits = Buffering { memory_request_bytes: Some(0), max_response_bytes: Some(100), ..Buffering::default() };
+    ingress.route("site", "Host(`a.test`)", &[upload.await]).middlewares = vec![Middleware::Buffering(limits)];
+    ingress.config.settings.access_log = true;
+    trust_loopback(&mut ingress).await;
+    let mut stream = TcpStream::connect(ingress.http).await.unwrap();
+    let start = "PUT / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 9\r\nX-Forwarded-For: 192.0.2.1\r\n\r\nfirst";
+    stream.write_all(start.as_bytes()).await.unwrap();
+    soon(received.recv()).await.unwrap();
+    block(&mut ingress, &["192.0.2.1"], 0).await;
+    stream.write_all(b"last").await.unwrap();
+    assert_eq!(soon(received.recv()).await, Some(false), "the backend got the whole upload");
+    ingress.wait_for_log(r#""status":403"#).await;
+    let errors = ingress.control.stats().await.unwrap().errors;
+    assert_eq!((errors["blocked"], errors["backend_failed"], hits(&ingress).await), (1, 0, 1));
 }
 
 #[tokio::test]

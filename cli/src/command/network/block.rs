@@ -46,7 +46,7 @@ If a network is already blocked, its expiry and reason are replaced.")]
 The file has one IPv4 or IPv6 address or network per line. Blank lines, and comments that start with `#` or `;`, are
 skipped. If a line is invalid or the file has no entries, nothing changes. An environment can block 250,000 networks.")]
     Import(ImportArgs),
-    /// List blocks and block lists, with the number of packets that each has dropped
+    /// List blocks and block lists, with their hits: dropped packets and rejected requests
     #[command(
         visible_alias = "list",
         after_help = "Examples:

@@ -32,7 +32,7 @@ pub enum Question {
     Links { peer_ip: Option<String> },
     /// Sends a real packet from a container; answered by one [`LiveResult`]. `traced` is [`Trace::first_frame`].
     Send { container: String, packet: Dial, traced: String },
-    /// The dropped packets of each block set that has any; answered by [`crate::block::SetHits`].
+    /// The hits of each block set that has any; answered by [`crate::block::SetHits`].
     BlockHits,
     /// The host's heaviest external clients; answered by at most `limit` [`crate::block::Client`]s.
     Clients { limit: u32 },

@@ -99,7 +99,8 @@ fn a_block_covers_a_client_behind_a_trusted_proxy(fleet: &Fleet, proxy: &str) ->
     let wait_for_status = |host: &str, visitor: &str, expected: &str| {
         let header = format!("X-Forwarded-For: {visitor}");
         wait_for(&format!("{visitor} gets {expected} at {host}"), LIMIT, || {
-            let status = http_status(fleet, proxy, host, 80, &["-H", &header])?;
+            // A request that timed out would be repeated, and count twice.
+            let status = http_status(fleet, proxy, host, 80, &["-H", &header, "-m", "30"])?;
             ensure!(status == expected, "{status}");
             Ok(Some(()))
         })
@@ -111,8 +112,17 @@ fn a_block_covers_a_client_behind_a_trusted_proxy(fleet: &Fleet, proxy: &str) ->
         wait_for_status(host, VISITOR, "403")?;
         wait_for_status(host, "198.51.100.78", "200")?;
     }
+    // Each wait ended with its first 403.
+    let wait_for_hits = |hits: usize| wait_for_row(fleet, &["block", "ls"], |row| row["hits"] == hits);
+    wait_for_hits(HOSTS.len())?;
+    wait_for_status("h1", VISITOR, "403")?;
+    wait_for_hits(HOSTS.len() + 1)?;
+
     fleet.remuda(&["block", "rm", VISITOR])?;
-    wait_for_status("h2", VISITOR, "200")
+    HOSTS.iter().try_for_each(|host| wait_for_status(host, VISITOR, "200"))?;
+    fleet.remuda(&["block", "add", VISITOR])?;
+    wait_for_hits(0)?;
+    fleet.remuda(&["block", "rm", VISITOR]).map(drop)
 }
 
 fn an_import_replaces_a_list(fleet: &Fleet, client: &str) -> Result<()> {

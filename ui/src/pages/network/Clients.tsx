@@ -122,7 +122,7 @@ function SingleBlocks({ read, canBlock }: CardProps<Blocks>) {
       columns={[
         nameColumn("Network", (row) => row.network),
         textColumn("Reason", (row) => row.reason),
-        countColumn("Dropped packets", (row) => row.hits),
+        countColumn("Hits", (row) => row.hits),
         textColumn("Expires", (row) => row.expires ?? "never", {
           cell: (row) => (row.expires ? <Time time={row.expires} /> : "never"),
         }),
@@ -165,7 +165,7 @@ function BlockLists({ read, canBlock }: CardProps<Blocks>) {
       columns={[
         nameColumn("Name", (list) => list.name),
         countColumn("Networks", (list) => list.networks),
-        countColumn("Dropped packets", (list) => list.hits),
+        countColumn("Hits", (list) => list.hits),
         timeColumn("Imported", (list) => list.updated),
         textColumn("Imported by", (list) => list.by, { secondary: true }),
       ]}
