@@ -53,7 +53,7 @@ pub struct Block {
     /// RFC 3339. Absent if the block is permanent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
-    /// Dropped packets on all hosts. Present with `hits=true`.
+    /// Dropped packets and rejected requests on all hosts. Present with `hits=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hits: Option<u64>,
 }
@@ -70,7 +70,7 @@ pub struct BlockList {
     pub updated: String,
     /// The user or key that last imported it.
     pub by: String,
-    /// Dropped packets on all hosts. Present with `hits=true`.
+    /// Dropped packets and rejected requests on all hosts. Present with `hits=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hits: Option<u64>,
 }

@@ -27,7 +27,7 @@ const HOST_CLIENTS_MIN: u32 = 200;
 
 /// List blocks and block lists
 #[utoipa::path(get, path = "/v1/blocks", tag = "blocks", operation_id = "list_blocks",
-    params(("hits" = Option<bool>, Query, description = "Also ask every host for the number of dropped packets.")),
+    params(("hits" = Option<bool>, Query, description = "Also ask every host for the hits of each block.")),
     responses((status = 200, body = Blocks)))]
 pub async fn list(Extension(fleet): Extension<Arc<Fleet>>, query: Query) -> Result<Json<Blocks>, Refusal> {
     let query = query.only(&["hits"])?;
