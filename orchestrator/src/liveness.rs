@@ -58,8 +58,15 @@ impl Liveness {
         self.detector().reported(node_id, true, self.now_ms());
     }
 
-    pub(crate) fn is_overloaded(&self) -> bool {
-        self.detector().is_overloaded(self.now_ms())
+    /// Why failed hosts are detected much later than usual, if they are.
+    pub(crate) fn overload(&self) -> Option<String> {
+        let (detector, now_ms) = (self.detector(), self.now_ms());
+        if detector.is_overloaded(now_ms) {
+            return Some("it is overloaded and declares no host dead meanwhile; give it more CPU time".to_owned());
+        }
+        let reason = "it or its network is overloaded: many heartbeats are late, so it needs up to a minute to declare a host \
+                      dead; give it more CPU time or bandwidth";
+        (detector.dead_after_ms(now_ms) >= 2 * detector::DEAD_AFTER_MS).then(|| reason.to_owned())
     }
 
     /// Gives the checks of late hosts the time that they get after a suspicion. Each change repeats it, because an earlier one

@@ -31,10 +31,8 @@ pub(crate) fn recent(environments: &Environments, state: &State) -> Vec<Server> 
 
 fn with_leader_fault(environments: &Environments, mut servers: Vec<Server>) -> Vec<Server> {
     let leader = servers.iter_mut().find(|server| server.is_leader && server.state == ServerState::Healthy);
-    let fault = match environments.default.liveness.is_overloaded() {
-        true => Some("it is overloaded and declares no host dead meanwhile; give it more CPU time".to_owned()),
-        false => clock_fault(environments.default.now_ms(), clock::now_ms()),
-    };
+    let fleet = &environments.default;
+    let fault = fleet.liveness.overload().or_else(|| clock_fault(fleet.now_ms(), clock::now_ms()));
     if let Some((leader, reason)) = leader.zip(fault) {
         leader.state = ServerState::Degraded;
         leader.reason = Some(reason);

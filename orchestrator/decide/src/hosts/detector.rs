@@ -10,6 +10,8 @@
 //! | younger than [`DEAD_AFTER_MS`] | | suspect |
 //! | older | | dead |
 //!
+//! While the heartbeats of many hosts are late, these times grow with the delay.
+//!
 //! A dead host is **lost**: what ran there is placed elsewhere; so is one whose agent was silent for the control-lost
 //! timeout. The brake holds instead ([`Loss::Held`]) when too many go at once. Only a report ends a loss.
 //!
@@ -120,7 +122,7 @@ impl Detector {
         let Some(host) = self.hosts.get_mut(&node_id) else { return };
         let was_awaited = host.is_awaited();
         if host.is_late(now_ms) {
-            self.congestion.note_late_heartbeat(now_ms);
+            self.congestion.note_late_heartbeat(host.silence_ms(now_ms), now_ms);
         }
         host.reported(is_applied, now_ms);
         if was_awaited && self.hosts.values().filter(|host| host.is_awaited()).count() >= QUEUE_MIN {
@@ -131,6 +133,11 @@ impl Detector {
     /// Whether the server has recently been too slow to judge hosts. No host is declared dead meanwhile.
     pub fn is_overloaded(&self, now_ms: u64) -> bool {
         self.overload.is_active(now_ms)
+    }
+
+    /// How long a host may be silent before it is declared dead. That exceeds [`DEAD_AFTER_MS`] while many heartbeats are late.
+    pub fn dead_after_ms(&self, now_ms: u64) -> u64 {
+        self.congestion.silence_limit_ms(now_ms).unwrap_or(DEAD_AFTER_MS)
     }
 
     /// The hosts that were late but not marked suspect in the last minute, each with the last time at which it was.
@@ -175,9 +182,9 @@ impl Detector {
     /// Judges every host; [`Detector::verdicts`] shows the outcome. Answers what people must hear of now.
     pub fn tick(&mut self, now_ms: u64) -> Vec<Alarm> {
         self.forgive_pause(now_ms);
-        let may_die = !self.is_overloaded(now_ms);
-        let suspect_after_ms = if self.congestion.is_active(now_ms) { DEAD_AFTER_MS } else { SUSPECT_AFTER_MS };
-        self.hosts.values_mut().for_each(|host| host.judge(suspect_after_ms, may_die, now_ms));
+        let suspect_after_ms = self.suspect_after_ms(now_ms);
+        let dead_after_ms = if self.is_overloaded(now_ms) { u64::MAX } else { self.dead_after_ms(now_ms) };
+        self.hosts.values_mut().for_each(|host| host.judge(suspect_after_ms, dead_after_ms, now_ms));
         let late = self.hosts.iter().filter(|(_, host)| host.state() == HostState::Ready && host.is_late(now_ms));
         self.late_ms.extend(late.map(|(node_id, _)| (*node_id, now_ms)));
         self.late_ms.retain(|_, late_ms| now_ms.saturating_sub(*late_ms) < LATE_KEPT_MS);
@@ -194,6 +201,13 @@ impl Detector {
     /// Every host's verdict as of the last tick, or of a report since.
     pub fn verdicts(&self) -> impl Iterator<Item = (u32, &Verdict)> {
         self.hosts.iter().map(|(node_id, host)| (*node_id, host.verdict()))
+    }
+
+    /// How long a silent host stays ready. During congestion, only a few suspicions are harmless.
+    fn suspect_after_ms(&self, now_ms: u64) -> u64 {
+        let Some(limit_ms) = self.congestion.silence_limit_ms(now_ms) else { return SUSPECT_AFTER_MS };
+        let late = self.hosts.values().filter(|host| host.is_late(now_ms)).count();
+        if late < congestion::LATE_MIN { DEAD_AFTER_MS } else { limit_ms }
     }
 
     /// Our own absence is nobody's silence: the clock of every host stood still meanwhile.

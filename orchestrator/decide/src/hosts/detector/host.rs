@@ -135,7 +135,7 @@ impl Host {
         (self.is_back, self.loss, self.lost_ms) = (true, Loss::None, None);
         // At once: a verdict from before must not be written after what this report brings.
         if self.verdict.state != HostState::Ready {
-            self.judge(SUSPECT_AFTER_MS, true, now_ms);
+            self.judge(SUSPECT_AFTER_MS, DEAD_AFTER_MS, now_ms);
             self.conclude(&[], now_ms);
         }
     }
@@ -178,21 +178,20 @@ impl Host {
         self.is_heard && self.state != HostState::Dead && self.silence_ms(now_ms) >= SUSPECT_AFTER_MS
     }
 
-    /// Finds state and cause. `suspect_after_ms` applies to a ready host.
-    /// Without `may_die`, a host that is not dead yet becomes at most suspect.
-    pub(super) fn judge(&mut self, suspect_after_ms: u64, may_die: bool, now_ms: u64) {
-        let may_die = may_die || self.state == HostState::Dead;
+    /// Finds state and cause. `suspect_after_ms` applies to a ready host, and `dead_after_ms` to one that is not dead yet.
+    pub(super) fn judge(&mut self, suspect_after_ms: u64, dead_after_ms: u64, now_ms: u64) {
+        let dead_after_ms = if self.state == HostState::Dead { DEAD_AFTER_MS } else { dead_after_ms };
         let silence_ms = self.silence_ms(now_ms);
         let is_fresh = |at_ms: u64| now_ms.saturating_sub(at_ms) < DEAD_AFTER_MS;
-        let is_ready = self.state == HostState::Ready && is_fresh(self.lease_ms);
+        let is_ready = self.state == HostState::Ready
+            && now_ms.saturating_sub(self.lease_ms) < suspect_after_ms.max(DEAD_AFTER_MS);
+        let has_lease = is_ready || is_fresh(self.lease_ms);
         let suspect_after_ms = if is_ready { suspect_after_ms } else { SUSPECT_AFTER_MS };
         (self.state, self.cause) = match () {
-            () if silence_ms >= DEAD_AFTER_MS && may_die => (HostState::Dead, Cause::Silent),
+            () if silence_ms >= dead_after_ms => (HostState::Dead, Cause::Silent),
             () if silence_ms >= suspect_after_ms => (HostState::Suspect, Cause::Silent),
-            () if !is_fresh(self.lease_ms) && self.gossip_ms.is_some_and(is_fresh) => {
-                (HostState::ControlLost, Cause::AgentCutOff)
-            }
-            () if !is_fresh(self.lease_ms) => (HostState::ControlLost, Cause::AgentGone),
+            () if !has_lease && self.gossip_ms.is_some_and(is_fresh) => (HostState::ControlLost, Cause::AgentCutOff),
+            () if !has_lease => (HostState::ControlLost, Cause::AgentGone),
             () if !self.is_heard => (HostState::Suspect, Cause::Awaited),
             () if !self.is_back => (HostState::Suspect, Cause::Returning),
             () => (HostState::Ready, Cause::Reports),

@@ -322,6 +322,39 @@ fn while_many_heartbeats_are_late_no_host_is_suspected_and_a_dead_one_is_found_i
 }
 
 #[test]
+fn no_host_dies_while_the_delay_of_heartbeats_grows_and_shrinks() {
+    let (mut fleet, late): (_, Vec<u32>) = (Fleet::of(70), (1..=30).collect());
+    fleet.set(&[40], Silent).run(6_000);
+    fleet.set(&late, Silent).run(2_000).set(&late, Reports).run(500);
+    for silence_ms in [4_000, 8_000, 16_000, 32_000, 50_000].into_iter().chain([7_000; 12]) {
+        fleet.set(&late, Silent).run(silence_ms);
+        assert_eq!([fleet.state(1), fleet.state(40)], [HostState::Ready, HostState::Dead]);
+        fleet.set(&late, Reports).run(500);
+    }
+    assert_eq!(fleet.detector.dead_after_ms(fleet.now_ms), 15_000);
+    assert_eq!(fleet.run(15_000).set(&[41], Silent).run(5_000).state(41), HostState::Dead);
+}
+
+#[test]
+fn a_host_that_fails_after_congestion_is_soon_suspect_and_dead_within_a_minute() {
+    let (mut fleet, late): (_, Vec<u32>) = (Fleet::of(70), (1..=30).collect());
+    for silence_ms in [2_000, 4_000, 8_000, 16_000, 32_000] {
+        fleet.set(&late, Silent).run(silence_ms).set(&late, Reports).run(500);
+    }
+    assert_eq!(fleet.set(&[40], Silent).run(5_000).state(40), HostState::Suspect);
+    assert_eq!((fleet.run(55_000).state(40), fleet.verdict(40).loss), (HostState::Dead, Loss::Lost));
+}
+
+#[test]
+fn a_few_very_late_hosts_do_not_delay_the_deaths_of_others() {
+    let mut congestion = Congestion::default();
+    for nth in 0..100 {
+        congestion.note_late_heartbeat(if nth % 5 == 0 { 30_000 } else { 2_000 }, nth * 10);
+    }
+    assert_eq!(congestion.silence_limit_ms(1_000), Some(DEAD_AFTER_MS));
+}
+
+#[test]
 fn hosts_that_queue_for_a_new_leader_are_awaited_while_others_arrive() {
     let mut fleet = Fleet::empty(100);
     fleet.lives.fill(Silent);
