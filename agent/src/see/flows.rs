@@ -95,7 +95,8 @@ impl<'a> Scene<'a> {
         };
         let published = tracked.iter().filter(|(key, entry)| is_on(key, entry));
         let published = published.map(|(key, entry)| self.published::<W>(key, entry));
-        let originals = translated.iter().filter(|(key, _)| key.direction == KEY_ORIGINAL);
+        // An entry without a backend belongs to a direct flow that has got another source port.
+        let originals = translated.iter().filter(|(key, to)| key.direction == KEY_ORIGINAL && to.backend_id != 0);
         let originals = originals.filter(|(key, entry)| !entry.is_over(key.proto, self.now));
         Ok(published.chain(originals.map(|(key, entry)| self.vip::<W>(key, entry))).collect())
     }

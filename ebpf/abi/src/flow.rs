@@ -119,7 +119,8 @@ pub enum FlowState {
     BackendDone = 4,
     /// Both have, or somebody has reset it.
     Closed = 5,
-    /// TCP that nobody knew: the owner keeps it, and the backend has not answered yet.
+    /// TCP that nobody knew: the owner keeps it, and the backend has not answered yet. In the reply entry of a
+    /// [`VipFlow`]: the backend has sent its SYN-ACK, and the client has not acknowledged it yet.
     Kept = 6,
 }
 impl FlowState {

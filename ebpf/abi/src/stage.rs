@@ -79,6 +79,9 @@ macro_rules! stage_table {
             /// Precedes [`Stage::UplinkRare`] for packets from outside, and puts their fragments in order.
             Reorder = 37, reorder, REORDER, [];
             ReorderV6 = 38, reorder_v6, REORDER_V6, [V6];
+            /// Sends an endpoint's direct packet that has the ports of a translated flow.
+            PortConflict = 39, port_conflict, PORT_CONFLICT, [DROPS];
+            PortConflictV6 = 40, port_conflict_v6, PORT_CONFLICT_V6, [V6, DROPS];
         }
     };
 }

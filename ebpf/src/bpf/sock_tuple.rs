@@ -1,6 +1,6 @@
 //! Socket look-ups from a tc program.
 
-use crate::bpf::maps::PEER;
+use crate::bpf::{maps::PEER, maps6::passing};
 use aya_ebpf::{
     bindings::{__sk_buff, BPF_TCP_CLOSE, bpf_sock_tuple},
     helpers::generated::{bpf_sk_lookup_udp, bpf_sk_release, bpf_sk_storage_get, bpf_skc_lookup_tcp, bpf_tcp_sock},
@@ -64,9 +64,16 @@ pub fn tcp_socket(skb: *mut __sk_buff, at: &SocketTuple) -> TcpSocket {
 /// See [`remuda_ebpf::hook::Hook::is_udp_connected`].
 #[inline(always)]
 pub fn is_udp_connected(skb: *mut __sk_buff, at: &SocketTuple) -> bool {
-    let mut tuple = tuple_of(at);
-    let tuple: *mut bpf_sock_tuple = tuple.as_mut_ptr().cast();
-    // SAFETY: as above.
+    let mut short;
+    // VERIFIER: `endpoint_rare_v6` has no room for an IPv6 tuple on its stack.
+    let tuple: *mut bpf_sock_tuple = if at.is_v6 {
+        let Some(words) = passing(&at.words) else { return false };
+        core::ptr::from_ref(words).cast_mut().cast()
+    } else {
+        short = tuple_of(at);
+        short.as_mut_ptr().cast()
+    };
+    // SAFETY: as above. The helper only reads the tuple.
     let sk = unsafe { bpf_sk_lookup_udp(skb.cast(), tuple, tuple_bytes(at), netns(at), 0) };
     if sk.is_null() {
         return false;

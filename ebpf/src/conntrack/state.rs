@@ -103,7 +103,7 @@ pub fn waits_in_vain<A: Copy>(entry: &Conntrack<A>, segment: Segment, now: u32) 
 /// Linux asks again after 1 s and 3 s: the third SYN.
 const UNANSWERED_TICKS: i32 = 2;
 
-/// The client spoke, and nobody looks at the backend's words: what a connection to a VIP is at the client's own host.
+/// The state of a connection to a VIP after a segment from its client.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn of_client(state: u32, proto: u8, flags: u8) -> u32 {
     let next = if proto != PROTO_TCP {
@@ -122,9 +122,13 @@ pub fn of_client(state: u32, proto: u8, flags: u8) -> u32 {
     next as u32
 }
 
-/// The state of a connection to a VIP after a FIN or a reset from its backend.
+/// The state of a connection to a VIP after a segment from its backend. Between the SYN-ACK and the client's ACK it is
+/// `Kept`: still half-open, but with Fast Open the backend may already send data.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-pub(crate) fn after_vip_backend_ends(state: u32, flags: u8) -> u32 {
+pub(crate) fn after_vip_reply(state: u32, flags: u8) -> u32 {
+    if flags & (TCP_FIN | TCP_RST) == 0 {
+        return if state == New as u32 { Kept as u32 } else { state };
+    }
     let is_closed = (flags & TCP_RST != 0) | (state == ClientDone as u32) | (state == Closed as u32);
     if is_closed { Closed as u32 } else { BackendDone as u32 }
 }

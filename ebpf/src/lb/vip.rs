@@ -4,6 +4,8 @@
 //! Two entries per flow: the original tuple knows the backend, the reply tuple knows what was dialled.
 //! Whenever an original packet finds one missing, both are written anew.
 
+pub(crate) mod direct;
+
 use crate::{
     conntrack::{
         self, admission,
@@ -12,7 +14,7 @@ use crate::{
     },
     lb::policy::{self, Dialler},
     packet::{
-        Packet, TCP_FIN, TCP_RST, TCP_SYN, Tcp,
+        Packet, TCP_ACK, TCP_FIN, TCP_RST, TCP_SYN, Tcp,
         hook::Hook,
         nat::{self, Tuple},
         parse::{self, Flow},
@@ -22,7 +24,7 @@ use crate::{
 };
 use core::hint::black_box;
 use remuda_abi::{
-    addr::{HAIRPIN_IP_BE, PROTO_TCP, PROTO_UDP},
+    addr::{HAIRPIN_IP_BE, PROTO_TCP},
     counter::{Counter, DropReason},
     endpoint::Endpoint,
     flow::*,
@@ -41,17 +43,17 @@ pub fn translate<W: Width, H: Hook, T: TablesOf<W>>(
     flow: &mut Flow<W>,
 ) -> Result<(), DropReason> {
     let key = original_key(from.vni, flow);
-    let to = match known::<W, T>(t, host, &key) {
-        Some(to) => to,
-        None => {
-            let to = choose(t, host, from, frontend, flow)?;
-            t.flow_began(frontend.traffic);
-            to
-        }
-    };
+    let (mut to, mut replies) = (direct::unchanged(&key), TAKEN);
+    if let Some(known) = known::<W, T>(t, host, &key) {
+        (to, replies) = (known, reply_state::<W, T>(t, host, &key, &known));
+    }
+    if replies == TAKEN {
+        to = choose(p, t, host, from, frontend, flow)?;
+        t.flow_began(frontend.traffic);
+    }
     t.traffic(frontend.traffic, u32::from(flow.ip.len_bytes));
     let state = state::of_client(to.state, flow.ip.proto, parse::segment(p, flow)?.flags);
-    remember::<W, T>(t, host, from, &key, &to, state);
+    remember::<W, T>(t, host, from, &key, &to, state, replies);
     let new = tuple::<W>(host, &key, &to);
     if new.src_be != flow.ip.src_be {
         t.count(Counter::Hairpinned);
@@ -88,7 +90,11 @@ pub fn target<W: Width, T: TablesOf<W>>(t: &T, host: &Host, vni: u32, flow: &Flo
         return None;
     }
     let key = original_key(vni, flow);
-    let to = known::<W, T>(t, host, &key)?;
+    let to = Addresses::<W>::vip_flow(t, &key)?;
+    // Unlike `known`, this accepts a direct flow, which has no backend that could have gone.
+    if to.backend_id != direct::NO_BACKEND && !is_alive::<W, T>(t, host, &to) {
+        return None;
+    }
     Some(tuple(host, &key, &to))
 }
 
@@ -133,24 +139,25 @@ pub fn untranslate<W: Width, H: Hook, T: TablesOf<W>>(
     flow: &mut Flow<W>,
 ) -> Result<(), DropReason> {
     let Some(mut entry) = reply_entry(t, host, endpoint_id, flow) else { return Ok(()) };
-    // A translated SYN would have reopened the entry, so this handshake is a direct connection that reuses the ports.
-    // The entry then maps the tuple to itself.
-    let has_ended = (entry.state == FlowState::ClientDone as u32) | (entry.state == FlowState::Closed as u32);
+    let new = reply_tuple(host, flow, &entry);
     let flags = tcp_flags(p, flow)?;
-    let is_direct = has_ended & (flags & TCP_SYN != 0);
-    if is_direct | (flags & (TCP_FIN | TCP_RST) != 0) {
-        if is_direct {
+    let is_new = entry.state == FlowState::New as u32;
+    if is_new | (flags & (TCP_SYN | TCP_FIN | TCP_RST) != 0) {
+        let has_ended = (entry.state == FlowState::ClientDone as u32) | (entry.state == FlowState::Closed as u32);
+        let is_reverse_syn = has_ended & (flags & (TCP_SYN | TCP_ACK) == TCP_SYN);
+        // The backend has not answered the SYN with its own, so it has a direct connection with these ports. The client
+        // gets this one segment, and repeats its SYN at once. That SYN finds the tuple taken, and gets another port.
+        let is_in_use = is_new & (flags & (TCP_SYN | TCP_ACK | TCP_RST) == TCP_ACK);
+        entry.state = state::after_vip_reply(entry.state, flags);
+        if is_reverse_syn | is_in_use {
             (entry.ip_be, entry.port_be) = (flow.ip.src_be, flow.src_port_be());
-            entry.client_port_be = flow.dst_port_be();
-        } else {
-            entry.state = state::after_vip_backend_ends(entry.state, flags);
+            (entry.client_port_be, entry.state) = (flow.dst_port_be(), FlowState::Closed as u32);
         }
         Addresses::<W>::update_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry);
-        if is_direct {
+        if is_reverse_syn {
             return Ok(());
         }
     }
-    let new = reply_tuple(host, flow, &entry);
     nat::rewrite(p, flow, &new)?;
     t.count(Counter::VipReplies);
     Ok(())
@@ -168,33 +175,10 @@ pub(crate) fn hairpin_reply<W: Width, H: Hook, T: TablesOf<W>>(
     let mut entry = reply_entry(t, host, endpoint_id, flow)?;
     let flags = tcp_flags(p, flow).unwrap_or(0);
     if flags & (TCP_FIN | TCP_RST) != 0 {
-        entry.state = state::after_vip_backend_ends(entry.state, flags);
+        entry.state = state::after_vip_reply(entry.state, flags);
         Addresses::<W>::update_vip_flow(t, &conntrack::key_of(host.vni, flow, KEY_REPLY), &entry);
     }
     Some(reply_tuple(host, flow, &entry))
-}
-
-/// If a datagram goes directly to a backend with the ports of an earlier translated flow,
-/// it ends the translation of replies, as a TCP handshake does. The next datagram of that flow restores it.
-#[cfg_attr(target_arch = "bpf", inline(always))]
-pub(crate) fn reclaim<W: Width, T: TablesOf<W>>(t: &T, from: &Endpoint, flow: &Flow<W>) {
-    if flow.ip.proto != PROTO_UDP || !flow.has_ports || !t.has_vip_flows(from.id) {
-        return;
-    }
-    let (own_port_be, port_be) = (flow.src_port_be(), flow.dst_port_be());
-    let key = FlowKey {
-        src_be: flow.ip.dst_be,
-        dst_be: flow.ip.src_be,
-        src_port_be: port_be,
-        dst_port_be: own_port_be,
-        ..conntrack::key_of(from.vni, flow, KEY_REPLY)
-    };
-    if let Some(entry) = Addresses::<W>::vip_flow(t, &key)
-        && (entry.ip_be != key.src_be || entry.port_be != port_be)
-    {
-        let direct = VipFlow { ip_be: key.src_be, port_be, client_port_be: own_port_be, ..entry };
-        Addresses::<W>::update_vip_flow(t, &key, &direct);
-    }
 }
 
 #[cfg_attr(target_arch = "bpf", inline(always))]
@@ -229,13 +213,30 @@ fn reply_key<W: Width>(host: &Host, original: &FlowKey<W::Addr>, to: &VipFlow<W:
 #[cfg_attr(target_arch = "bpf", inline(always))]
 fn known<W: Width, T: TablesOf<W>>(t: &T, host: &Host, key: &FlowKey<W::Addr>) -> Option<VipFlow<W::Addr>> {
     let to = Addresses::<W>::vip_flow(t, key)?;
-    let is_alive = t.backend(to.backend_id).is_some_and(|b| W::of_backend(host, &b) == Ok(to.ip_be));
-    is_alive.then_some(to)
+    is_alive::<W, T>(t, host, &to).then_some(to)
+}
+
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn is_alive<W: Width, T: TablesOf<W>>(t: &T, host: &Host, to: &VipFlow<W::Addr>) -> bool {
+    t.backend(to.backend_id).is_some_and(|b| W::of_backend(host, &b) == Ok(to.ip_be))
+}
+
+/// In place of the state of a reply entry: there is none, or it belongs to another flow.
+///
+/// VERIFIER: numbers, because LLVM would compare the unwritten contents of a `None`.
+const MISSING: u32 = u32::MAX;
+const TAKEN: u32 = u32::MAX - 1;
+
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn reply_state<W: Width, T: TablesOf<W>>(t: &T, host: &Host, key: &FlowKey<W::Addr>, to: &VipFlow<W::Addr>) -> u32 {
+    let entry = Addresses::<W>::vip_flow(t, &reply_key::<W>(host, key, to));
+    entry.map_or(MISSING, |e| if shows::<W>(&e, key) { e.state } else { TAKEN })
 }
 
 /// A backend from the list, and a client port under which its replies are told apart.
 #[cfg_attr(target_arch = "bpf", inline(always))]
-fn choose<W: Width, T: TablesOf<W>>(
+fn choose<W: Width, H: Hook, T: TablesOf<W>>(
+    p: &mut H,
     t: &T,
     host: &Host,
     from: &Endpoint,
@@ -251,7 +252,7 @@ fn choose<W: Width, T: TablesOf<W>>(
         is_counted: false,
     };
     let (id, backend) = policy::inside(t, frontend, &dialler)?;
-    let mut to = VipFlow {
+    let to = VipFlow {
         ip_be: W::of_backend(host, &backend)?,
         port_be: backend_port_be(frontend, &backend, flow.dst_port_be()),
         client_port_be: flow.src_port_be(),
@@ -259,16 +260,31 @@ fn choose<W: Width, T: TablesOf<W>>(
         last_seen_tick: 0,
         state: 0,
     };
-    let key = original_key(from.vni, flow);
+    // A backend in a host's network can have the address that was dialled. The socket would then be the flow's own.
+    let is_dialled = to.ip_be == flow.ip.dst_be && to.port_be == flow.dst_port_be();
+    let is_port_used = flow.ip.proto != PROTO_TCP && !is_dialled && direct::has_udp_socket(p, t, from, flow, &to);
+    Ok(VipFlow { client_port_be: free_port(t, host, &original_key(from.vni, flow), flow, to, is_port_used)?, ..to })
+}
+
+/// The first client port that no other flow has at the backend `to`. `skips_own` rules out the flow's own port.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn free_port<W: Width, T: TablesOf<W>>(
+    t: &T,
+    host: &Host,
+    key: &FlowKey<W::Addr>,
+    flow: &Flow<W>,
+    mut to: VipFlow<W::Addr>,
+    skips_own: bool,
+) -> Result<u16, DropReason> {
     let mut place = 0;
     // VERIFIER: a fixed count; the first place is free for all but collisions.
     while place < PLACES {
         to.client_port_be = port_at(flow, place);
-        if is_free::<W, T>(t, host, &key, &to) {
+        if (place > 0 || !skips_own) && is_free::<W, T>(t, host, key, &to) {
             if place > 0 {
                 t.count(Counter::PortMoved);
             }
-            return Ok(to);
+            return Ok(to.client_port_be);
         }
         place += 1;
     }
@@ -287,7 +303,7 @@ fn shows<W: Width>(entry: &VipFlow<W::Addr>, key: &FlowKey<W::Addr>) -> bool {
     entry.ip_be == key.dst_be && entry.port_be == key.dst_port_be && entry.client_port_be == key.src_port_be
 }
 
-/// Writes both entries if either is missing, or a second old, or says another state.
+/// Writes both entries if either is missing, or a second old, or says another state. `replies` is the [`reply_state`].
 #[cfg_attr(target_arch = "bpf", inline(always))]
 fn remember<W: Width, T: TablesOf<W>>(
     t: &T,
@@ -296,15 +312,11 @@ fn remember<W: Width, T: TablesOf<W>>(
     key: &FlowKey<W::Addr>,
     to: &VipFlow<W::Addr>,
     state: u32,
+    replies: u32,
 ) {
     let now = t.cached_tick();
-    let reply = reply_key::<W>(host, key, to);
-    // VERIFIER: a number, because LLVM would compare the unwritten contents of a `None`.
-    const MISSING: u32 = u32::MAX;
-    let of_reply =
-        Addresses::<W>::vip_flow(t, &reply).map_or(MISSING, |e| if shows::<W>(&e, key) { e.state } else { MISSING });
-    let state = state::with_vip_backend(state, of_reply);
-    if of_reply == state && to.last_seen_tick == now && to.state == state {
+    let state = state::with_vip_backend(state, replies);
+    if replies == state && to.last_seen_tick == now && to.state == state {
         return;
     }
     let shown = VipFlow {
@@ -316,6 +328,7 @@ fn remember<W: Width, T: TablesOf<W>>(
         state,
     };
     t.set_has_vip_flows(from.id);
+    let reply = reply_key::<W>(host, key, to);
     let original = VipFlow { last_seen_tick: now, state, ..*to };
     if !Addresses::<W>::set_vip_flow(t, &reply, &shown) || !Addresses::<W>::set_vip_flow(t, key, &original) {
         t.count(Counter::FlowInsertFailed);

@@ -112,10 +112,12 @@ fn says<W: Width, H: Hook, T: TablesOf<W>>(
             {
                 return about_client(p, t, host, &mut flow, &with, &entry);
             }
-            new = match flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE) {
-                true => vip::shown(t, host, from.id, &with),
-                false => vip::target(t, host, from.vni, &with),
-            };
+            if flow.ip.dst_be == W::of_overlay(host, HAIRPIN_IP_BE) {
+                new = vip::shown(t, host, from.id, &with);
+            }
+        }
+        if new.is_none() && source_is_own {
+            new = vip::target(t, host, from.vni, &with);
         }
         if let Some(new) = new {
             icmp::rewrite(p, &mut flow, &with, &new)?;

@@ -150,8 +150,6 @@ fn route_from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(
     flow: &mut Flow<W>,
 ) -> Result<Verdict, Stop> {
     let source_is_own = route::source_of::<W>(t, host, from, flow.ip.src_be)?;
-    // No reply comes from a frontend's address, so this finds nothing for a datagram that is translated later.
-    vip::reclaim(t, from, flow);
     let local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
     let mut route = None;
     if local.is_none() {
@@ -181,8 +179,9 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
     mut local: Option<Local>,
     mut route: Option<Route>,
 ) -> Result<Verdict, Stop> {
+    let mut is_direct = source_is_own && flow.is_translatable();
     if local.is_none() {
-        if source_is_own && flow.is_translatable() {
+        if is_direct {
             if route.is_none_or(|_| lb::is_host_address(route)) {
                 let key = conntrack::key_of(from.vni, flow, KEY_REPLY);
                 let segment = parse::segment(p, flow)?;
@@ -202,10 +201,14 @@ pub(crate) fn routed<W: Width, H: Hook, T: TablesOf<W>>(
                 lb::dialled(p, t, host, from.vni, flow, route, from.flags & ENDPOINT_HOST != 0)
             {
                 vip::translate(p, t, host, from, &frontend, flow)?;
+                is_direct = false;
                 local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
                 route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be);
             }
         }
+    }
+    if is_direct && vip::direct::has_port_conflict(p, t, host, from, flow) {
+        return Ok(Verdict::Stage(if W::ETHER_TYPE == ETH_IPV4 { Stage::PortConflict } else { Stage::PortConflictV6 }));
     }
     forward(p, t, host, from, flow, source_is_own, local, route)
 }

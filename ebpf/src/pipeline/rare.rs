@@ -49,6 +49,21 @@ pub(crate) fn from_endpoint<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T)
     pipeline::routed(p, t, host, &from, &mut flow, source_is_own, local, route)
 }
 
+/// A direct packet from an endpoint that has the ports of a translated flow. Its source address has been checked.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn port_conflict<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {
+    let host = t.host().ok_or(DropReason::UnknownInterface)?;
+    let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
+    let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
+    parse::unfold(p, ETH_BYTES, &mut flow)?;
+    fragment::recall(t, from.vni, &mut flow);
+    parse::merge_states(p, &mut flow);
+    lb::vip::direct::resolve_port_conflict(p, t, host, &from, &mut flow)?;
+    let local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);
+    let route = Addresses::<W>::route(t, from.vni, flow.ip.dst_be);
+    pipeline::forward(p, t, host, &from, &mut flow, true, local, route)
+}
+
 /// From the underlay.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub(crate) fn from_uplink<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T) -> Result<Verdict, Stop> {

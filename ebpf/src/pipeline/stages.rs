@@ -108,6 +108,18 @@ pub fn endpoint_rare_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
     conclude6(p, t, outcome)
 }
 
+/// Sends an endpoint's direct packet that has the ports of a translated flow.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn port_conflict<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = rare::port_conflict::<V4, H, T>(p, t);
+    conclude(p, t, outcome)
+}
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub fn port_conflict_v6<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {
+    let outcome = rare::port_conflict::<V6, H, T>(p, t);
+    conclude6(p, t, outcome)
+}
+
 /// What the underlay seldom sends.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn uplink_rare<H: Hook, T: Tables>(p: &mut H, t: &T) -> Verdict {

@@ -29,6 +29,7 @@ mod ring_growth;
 mod router;
 mod rules;
 mod runtime;
+mod source_ports;
 mod tunnel6;
 mod updates;
 mod uplinks;

@@ -93,6 +93,20 @@ fn a_backend_elsewhere_says_it_through_the_tunnel_and_so_do_routers() {
 }
 
 #[test]
+fn errors_about_a_direct_flow_with_another_source_port_are_translated_in_both_directions() {
+    let mut d = Datapath::load();
+    let (c1, c2) = (d.at.c1, d.at.c2);
+    d.from(c1, udp(C1, PORT, VIP_C2, 53));
+    let sent = d.from(c1, udp(C1, PORT, C2, 53)).bytes();
+    let moved = u16::from_be_bytes([sent[34], sent[35]]);
+    assert_ne!(moved, PORT);
+    let from_client = |port| error(C1, C2, ERRORS[0], &udp(C2, 53, C1, port));
+    d.from(c1, from_client(PORT)).packet(delivered(from_client(moved), C2));
+    let from_backend = |port| error(C2, C1, ERRORS[0], &udp(C1, port, C2, 53));
+    d.from(c2, from_backend(moved)).packet(delivered(from_backend(PORT), C1));
+}
+
+#[test]
 fn a_client_says_of_a_vips_answer_what_its_backend_understands() {
     let mut d = Datapath::load();
     let c1 = d.at.c1;

@@ -10,6 +10,10 @@ use remuda_abi::{
 use remuda_ebpf::place::PLACES;
 
 const PORT: u16 = 40_000;
+const FIN: u8 = 0x01;
+const SYN: u8 = 0x02;
+const RST: u8 = 0x04;
+const ACK: u8 = 0x10;
 
 fn mac(ip: Ip) -> Mac {
     endpoint_mac(ip_be(ip))
@@ -63,34 +67,108 @@ fn traffic_between_the_same_two_beside_the_vip_is_not_touched() {
     d.from(c2, tcp(C2, 81, C1, PORT)).packet(delivered(tcp(C2, 81, C1, PORT))).counters([Counter::Delivered]);
 }
 
+/// Sends a packet from C1, and returns the source port that the backend sees.
+fn seen_port(d: &mut Datapath, frame: Frame) -> u16 {
+    let c1 = d.at.c1;
+    let bytes = d.from(c1, frame).verdict(REDIRECTED).bytes();
+    u16::from_be_bytes([bytes[34], bytes[35]])
+}
+
 #[test]
 fn a_direct_connection_can_reuse_the_ports_of_a_translated_one_that_has_ended() {
-    const SYN: u8 = 0x02;
-    const ACK: u8 = 0x10;
     let mut d = Datapath::load();
     let (c1, c2) = (d.at.c1, d.at.c2);
     let reply = |from, flags| tcp(from, 80, C1, PORT).flags(flags);
-    // The client ends the translated connection with a FIN, and then with a reset.
-    for last in [0x11, 0x04] {
+    for last in [FIN | ACK, RST] {
         d.from(c1, tcp(C1, PORT, VIP_C2, 80).flags(SYN));
         d.from(c2, reply(C2, SYN | ACK)).packet(delivered(reply(VIP_C2, SYN | ACK)));
         d.from(c1, tcp(C1, PORT, VIP_C2, 80).flags(last));
-        d.from(c2, reply(C2, ACK)).packet(delivered(reply(VIP_C2, ACK)));
-        d.from(c1, tcp(C1, PORT, C2, 80).flags(SYN));
-        for flags in [SYN | ACK, ACK] {
+        d.from(c2, reply(C2, FIN | ACK)).packet(delivered(reply(VIP_C2, FIN | ACK)));
+        assert_eq!(seen_port(&mut d, tcp(C1, PORT, C2, 80).flags(SYN)), PORT);
+        for flags in [SYN | ACK, ACK, RST] {
             d.from(c2, reply(C2, flags)).packet(delivered(reply(C2, flags)));
+        }
+        d.age(timeout_ticks(PROTO_TCP, FlowState::Closed as u8) + 1).expect("entries are rewritten");
+    }
+}
+
+#[test]
+fn a_direct_flow_gets_another_port_while_a_translated_one_has_its_own() {
+    // The client has closed only its side of the second connection, and can still receive.
+    for (make, last) in [(tcp as fn(_, _, _, _) -> _, ACK), (tcp, FIN | ACK), (udp, ACK)] {
+        let mut d = Datapath::load();
+        let c2 = d.at.c2;
+        for flags in [SYN, last] {
+            assert_eq!(seen_port(&mut d, make(C1, PORT, VIP_C2, 80).flags(flags)), PORT);
+        }
+        let moved = seen_port(&mut d, make(C1, PORT, C2, 80).flags(SYN));
+        assert_ne!(moved, PORT);
+        for flags in [SYN | ACK, ACK] {
+            for (seen, dialled) in [(moved, C2), (PORT, VIP_C2)] {
+                let shown = delivered(make(dialled, 80, C1, PORT).flags(flags));
+                d.from(c2, make(C2, 80, C1, seen).flags(flags)).packet(shown);
+                assert_eq!(seen_port(&mut d, make(C1, PORT, dialled, 80)), seen);
+            }
         }
     }
 }
 
 #[test]
-fn a_direct_udp_flow_can_reuse_the_ports_of_a_translated_one() {
+fn a_direct_udp_flow_has_its_own_port_again_after_both_flows_have_expired() {
     let mut d = Datapath::load();
-    let (c1, c2) = (d.at.c1, d.at.c2);
-    for dialled in [VIP_C2, C2, C2, VIP_C2] {
-        let case = d.from(c1, udp(C1, PORT, dialled, 53));
-        let seen = u16::from_be_bytes([case.bytes()[34], case.bytes()[35]]);
+    let c2 = d.at.c2;
+    assert_eq!(seen_port(&mut d, udp(C1, PORT, VIP_C2, 53)), PORT);
+    assert_ne!(seen_port(&mut d, udp(C1, PORT, C2, 53)), PORT);
+    d.age(timeout_ticks(PROTO_UDP, FlowState::Established as u8) + 1).expect("entries are rewritten");
+    assert_eq!(seen_port(&mut d, udp(C1, PORT, C2, 53)), PORT);
+    assert_ne!(seen_port(&mut d, udp(C1, PORT, VIP_C2, 53)), PORT);
+    d.from(c2, udp(C2, 53, C1, PORT)).packet(delivered(udp(C2, 53, C1, PORT)));
+}
+
+#[test]
+fn a_direct_udp_flow_takes_the_port_of_an_idle_translated_one_without_a_socket() {
+    let mut d = Datapath::load();
+    let c2 = d.at.c2;
+    assert_eq!(seen_port(&mut d, udp(C1, PORT, VIP_C2, 53)), PORT);
+    d.age(10).expect("entries are rewritten");
+    assert_eq!(seen_port(&mut d, udp(C1, PORT, C2, 53)), PORT);
+    let moved = seen_port(&mut d, udp(C1, PORT, VIP_C2, 53));
+    for (seen, dialled) in [(PORT, C2), (moved, VIP_C2)] {
         d.from(c2, udp(C2, 53, C1, seen)).packet(delivered(udp(dialled, 53, C1, PORT)));
+    }
+}
+
+#[test]
+fn a_translated_connection_leaves_the_ports_of_an_open_direct_one() {
+    let mut d = Datapath::load();
+    let c2 = d.at.c2;
+    let through_vip = |flags| tcp(C1, PORT, VIP_C2, 80).flags(flags);
+    assert_eq!(seen_port(&mut d, through_vip(SYN)), PORT);
+    // The backend's socket of the direct connection answers with an ACK. The client's reset must not reach that socket.
+    d.from(c2, tcp(C2, 80, C1, PORT)).packet(delivered(tcp(VIP_C2, 80, C1, PORT)));
+    let moved = seen_port(&mut d, through_vip(RST));
+    assert_ne!(moved, PORT);
+    assert_eq!(seen_port(&mut d, through_vip(SYN)), moved);
+    // With Fast Open, data follows before the client has acknowledged the SYN-ACK.
+    for flags in [SYN | ACK, ACK, ACK] {
+        d.from(c2, tcp(C2, 80, C1, moved).flags(flags)).packet(delivered(tcp(VIP_C2, 80, C1, PORT).flags(flags)));
+    }
+    assert_eq!(seen_port(&mut d, tcp(C1, PORT, C2, 80)), PORT);
+    d.from(c2, tcp(C2, 80, C1, PORT)).packet(delivered(tcp(C2, 80, C1, PORT)));
+}
+
+#[test]
+fn a_backend_can_dial_the_port_of_a_client_whose_connections_have_ended() {
+    let mut d = Datapath::load();
+    let c2 = d.at.c2;
+    for flags in [SYN, RST] {
+        for dialled in [VIP_C2, C2] {
+            seen_port(&mut d, tcp(C1, PORT, dialled, 80).flags(flags));
+        }
+    }
+    d.from(c2, tcp(C2, 80, C1, PORT).flags(SYN)).packet(delivered(tcp(C2, 80, C1, PORT).flags(SYN)));
+    for flags in [SYN | ACK, ACK] {
+        assert_eq!(seen_port(&mut d, tcp(C1, PORT, C2, 80).flags(flags)), PORT);
     }
 }
 
@@ -155,8 +233,6 @@ fn a_connection_that_its_client_has_ended_gives_its_port_at_the_backend_back_in_
         assert_eq!(moved.is_some(), is_taken, "{:?}", case.outcome.counters);
     }
 }
-const FIN: u8 = 0x01;
-const ACK: u8 = 0x10;
 
 /// Whom it leads to follows from the packet and the list, so that a flow needs its entry only where members have changed.
 #[test]
