@@ -122,7 +122,10 @@ impl Detector {
         let Some(host) = self.hosts.get_mut(&node_id) else { return };
         let was_awaited = host.is_awaited();
         if host.is_late(now_ms) {
-            self.congestion.note_late_heartbeat(host.silence_ms(now_ms), now_ms);
+            // After a pause of the server, reports can come before the tick that forgives it.
+            let gap_ms = self.ticked_ms.map_or(0, |ticked_ms| now_ms.saturating_sub(ticked_ms));
+            let pause_ms = if gap_ms > PAUSE_MS { gap_ms } else { 0 };
+            self.congestion.note_late_heartbeat(host.silence_ms(now_ms).saturating_sub(pause_ms), now_ms);
         }
         host.reported(is_applied, now_ms);
         if was_awaited && self.hosts.values().filter(|host| host.is_awaited()).count() >= QUEUE_MIN {

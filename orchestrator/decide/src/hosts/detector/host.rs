@@ -173,7 +173,7 @@ impl Host {
         self.lease_ms = self.lease_ms.max(now_ms);
     }
 
-    /// Whether a heartbeat that arrives now ends a silence that was long enough for a suspicion, but not for death.
+    /// Whether a heartbeat that arrives now ends a silence that was long enough for a suspicion, and the host is not dead yet.
     pub(super) fn is_late(&self, now_ms: u64) -> bool {
         self.is_heard && self.state != HostState::Dead && self.silence_ms(now_ms) >= SUSPECT_AFTER_MS
     }

@@ -346,6 +346,14 @@ fn a_host_that_fails_after_congestion_is_soon_suspect_and_dead_within_a_minute()
 }
 
 #[test]
+fn a_pause_of_the_server_is_not_taken_for_a_delay_of_heartbeats() {
+    let mut fleet = Fleet::of(30);
+    fleet.now_ms += 30_000;
+    fleet.show();
+    assert_eq!(fleet.set(&[1], Silent).run(5_000).state(1), HostState::Dead);
+}
+
+#[test]
 fn a_few_very_late_hosts_do_not_delay_the_deaths_of_others() {
     let mut congestion = Congestion::default();
     for nth in 0..100 {
