@@ -56,7 +56,9 @@ pub(crate) fn port_conflict<W: Width, H: Hook, T: TablesOf<W>>(p: &mut H, t: &T)
     let from = t.endpoint(p.ifindex()).ok_or(DropReason::UnknownInterface)?;
     let mut flow = parse::flow::<W, H>(p, ETH_BYTES)?;
     parse::unfold(p, ETH_BYTES, &mut flow)?;
-    fragment::recall(t, from.vni, &mut flow);
+    if flow.ip.is_fragment {
+        flow.follow(flow.ports_be);
+    }
     parse::merge_states(p, &mut flow);
     lb::vip::direct::resolve_port_conflict(p, t, host, &from, &mut flow)?;
     let local = Addresses::<W>::local(t, from.vni, flow.ip.dst_be);

@@ -32,7 +32,8 @@ pub(crate) fn has_port_conflict<W: Width, H: Hook, T: TablesOf<W>>(
     from: &Endpoint,
     flow: &Flow<W>,
 ) -> bool {
-    if !t.has_vip_flows(from.id) {
+    // A later fragment has no port to rewrite.
+    if flow.ip.is_later_fragment || !t.has_vip_flows(from.id) {
         return false;
     }
     let key = original_key(from.vni, flow);

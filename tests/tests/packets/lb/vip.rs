@@ -114,6 +114,18 @@ fn a_direct_flow_gets_another_port_while_a_translated_one_has_its_own() {
 }
 
 #[test]
+fn a_direct_flow_with_another_port_can_send_fragments() {
+    let mut d = Datapath::load();
+    let c1 = d.at.c1;
+    seen_port(&mut d, udp(C1, PORT, VIP_C2, 53));
+    let moved = seen_port(&mut d, udp(C1, PORT, C2, 53));
+    let long = |port| udp(C1, port, C2, 53).payload(vec![7; 90]).id(0x1234);
+    for (sent, received) in fragments(&long(PORT), 32).into_iter().zip(fragments(&delivered(long(moved)), 32)) {
+        d.from(c1, sent).packet(received);
+    }
+}
+
+#[test]
 fn a_direct_udp_flow_has_its_own_port_again_after_both_flows_have_expired() {
     let mut d = Datapath::load();
     let c2 = d.at.c2;
