@@ -68,6 +68,8 @@ pub struct Detector {
     brake: Brake,
     overload: Overload,
     congestion: Congestion,
+    /// Until then, hosts are still arriving after a start of the server.
+    queue_until_ms: u64,
     /// For [`Detector::late_hosts`].
     late_ms: BTreeMap<u32, u64>,
 }
@@ -92,6 +94,7 @@ impl Detector {
             brake: Brake::default(),
             overload: Overload::default(),
             congestion: Congestion::default(),
+            queue_until_ms: 0,
             late_ms: BTreeMap::new(),
         }
     }
@@ -130,6 +133,7 @@ impl Detector {
         host.reported(is_applied, now_ms);
         if was_awaited && self.hosts.values().filter(|host| host.is_awaited()).count() >= QUEUE_MIN {
             self.hosts.values_mut().filter(|host| host.is_awaited()).for_each(|host| host.extend_lease(now_ms));
+            self.queue_until_ms = now_ms + DEAD_AFTER_MS;
         }
     }
 
@@ -186,7 +190,9 @@ impl Detector {
     pub fn tick(&mut self, now_ms: u64) -> Vec<Alarm> {
         self.forgive_pause(now_ms);
         let suspect_after_ms = self.suspect_after_ms(now_ms);
-        let dead_after_ms = if self.is_overloaded(now_ms) { u64::MAX } else { self.dead_after_ms(now_ms) };
+        // The hosts that queue also delay the heartbeats of those that have arrived.
+        let may_die = !self.is_overloaded(now_ms) && now_ms >= self.queue_until_ms;
+        let dead_after_ms = if may_die { self.dead_after_ms(now_ms) } else { u64::MAX };
         self.hosts.values_mut().for_each(|host| host.judge(suspect_after_ms, dead_after_ms, now_ms));
         let late = self.hosts.iter().filter(|(_, host)| host.state() == HostState::Ready && host.is_late(now_ms));
         self.late_ms.extend(late.map(|(node_id, _)| (*node_id, now_ms)));

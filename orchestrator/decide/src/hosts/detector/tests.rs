@@ -375,6 +375,18 @@ fn hosts_that_queue_for_a_new_leader_are_awaited_while_others_arrive() {
 }
 
 #[test]
+fn a_host_that_has_reached_a_new_leader_does_not_die_while_others_queue() {
+    let mut fleet = Fleet::empty(100);
+    fleet.lives.fill(Silent);
+    (1..=100).for_each(|id| fleet.detector.restore(id, Loss::None, 0));
+    fleet.set(&[1], Reports).run(500).set(&[1], Silent);
+    for arrivals in (2..=30).collect::<Vec<u32>>().chunks(3) {
+        assert_ne!(fleet.set(arrivals, Reports).run(1_000).state(1), HostState::Dead);
+    }
+    assert_eq!(fleet.run(5_000).state(1), HostState::Dead);
+}
+
+#[test]
 fn after_a_restart_every_host_has_time_to_come_back() {
     let mut fleet = Fleet::empty(3);
     fleet.set(&[1, 2, 3], Silent);
