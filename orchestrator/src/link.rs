@@ -6,6 +6,7 @@
 mod assignments;
 mod discovery;
 mod images;
+mod reconnection;
 mod resync;
 pub(crate) mod revocation;
 mod slow_backends;
@@ -19,9 +20,9 @@ use remuda_api::event::EventKind;
 use remuda_api::link::docker_api::{ApiRequest, ApiResponse};
 use remuda_api::link::metadata::MetadataRequest;
 use remuda_api::link::{
-    Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LINK_PROBLEM, LeaveReply,
-    LeaveRequest, Order, OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply,
-    ResyncRequest, SERVICE, SlowBackends, SlowBackendsRequest,
+    Chunk, ContentRequest, Credentials, Frame, HostFacts, ImageManifest, JoinRequest, LeaveReply, LeaveRequest, Order,
+    OrdersRequest, PermitRequest, Permits, RenewRequest, Report, ReportEnd, ResyncReply, ResyncRequest, SERVICE,
+    SlowBackends, SlowBackendsRequest,
 };
 use remuda_api::resource::HostState;
 use remuda_decide::health;
@@ -51,8 +52,6 @@ pub use stubs::agent_link_server::{AgentLink, AgentLinkServer};
 const MESSAGE_MAX_BYTES: usize = 16 << 20;
 /// A session's first frame names its order at once.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
-/// An agent's first reports can still name the outage that has just ended. Storing that would start a generation.
-const RECONNECTION_TIME: Duration = Duration::from_secs(3);
 
 pub struct Link {
     docker_api: remuda_docker_api::relay::Relay,
@@ -130,10 +129,8 @@ impl AgentLink for Link {
             };
             let Some(mut report) = report else { return Ok(Response::new(ReportEnd {})) };
             fleet.liveness.reported(node_id, &report);
-            if opened.elapsed() < RECONNECTION_TIME {
-                report.problems.retain(|problem| problem.split(':').next() != Some(LINK_PROBLEM));
-            }
             let state = fleet.state();
+            reconnection::omit_past_outage(&mut report, opened.elapsed(), state.nodes.len());
             fleet.connections.report(&state, node_id, &report.connections, fleet.now_ms());
             let has_news = fleet.memory.report_volumes(&state, &fleet.vault, node_id, &report);
             if fleet.memory.report(&state, node_id, &report, fleet.now_ms()) || has_news {
