@@ -89,6 +89,12 @@ impl Table {
         self.drop_containers(|container| container.id == id);
     }
 
+    /// The inspection with the number `asked` did not find this container. A later one that did counts more, because
+    /// Docker lists a new container before it can be inspected.
+    pub(super) fn drop_missing(&self, id: &str, asked: u64) {
+        self.drop_containers(|container| container.id == id && container.asked < asked);
+    }
+
     /// The engine has these no more.
     pub(super) fn drop_containers(&self, is_gone: impl Fn(&Container) -> bool) {
         let mut removals = self.removals();
@@ -236,6 +242,18 @@ mod tests {
         table.put(Role::Unit, spec(), unit);
         table.put(Role::Holder, spec(), holder);
         assert_eq!((id_of(&table, Role::Unit), id_of(&table, Role::Holder)), (None, Some("holder".into())));
+    }
+
+    #[test]
+    fn an_inspection_that_found_nothing_does_not_drop_the_result_of_a_later_one() {
+        let table = Table::new(Changes::default());
+        let (too_early, found) = (table.next_sequence(), inspect(&table, "new"));
+        table.drop_missing("new", too_early);
+        table.put(Role::Unit, spec(), found);
+        table.drop_missing("new", too_early);
+        assert_eq!(id_of(&table, Role::Unit).as_deref(), Some("new"));
+        table.drop_missing("new", table.next_sequence());
+        assert_eq!(table.all(), []);
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl Shared {
                 Ok(Some(container))
             }
             Err(error) if error.is_missing() => {
-                self.table.drop_container(id);
+                self.table.drop_missing(id, asked);
                 Ok(None)
             }
             Err(error) => Err(error),
