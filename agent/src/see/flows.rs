@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use remuda_abi::addr::{Ip6, PROTO_TCP};
 use remuda_abi::event::{Event, EventKind};
-use remuda_abi::flow::{Conntrack, FlowKey, KEY_ORIGINAL, VipFlow, is_expired};
+use remuda_abi::flow::{Conntrack, DIRECT_FLOW, FlowKey, KEY_ORIGINAL, VipFlow, is_expired};
 use remuda_abi::host::Host;
 use remuda_abi::names::map;
 use remuda_abi::plain::Plain;
@@ -95,8 +95,8 @@ impl<'a> Scene<'a> {
         };
         let published = tracked.iter().filter(|(key, entry)| is_on(key, entry));
         let published = published.map(|(key, entry)| self.published::<W>(key, entry));
-        // An entry without a backend belongs to a direct flow that has got another source port.
-        let originals = translated.iter().filter(|(key, to)| key.direction == KEY_ORIGINAL && to.backend_id != 0);
+        let originals =
+            translated.iter().filter(|(key, to)| key.direction == KEY_ORIGINAL && to.backend_id != DIRECT_FLOW);
         let originals = originals.filter(|(key, entry)| !entry.is_over(key.proto, self.now));
         Ok(published.chain(originals.map(|(key, entry)| self.vip::<W>(key, entry))).collect())
     }

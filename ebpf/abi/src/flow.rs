@@ -177,6 +177,9 @@ pub const fn is_expired(proto: u8, state: u8, last_seen_tick: u32, now: u32) -> 
     now.wrapping_sub(last_seen_tick) as i32 > timeout_ticks(proto, state) as i32
 }
 
+/// [`VipFlow::backend_id`] of a direct flow, which is tracked only because of its source port. No backend has this id.
+pub const DIRECT_FLOW: u32 = 0;
+
 /// A VIP flow translated packet by packet at the client's veth (map VIPFLOWS4).
 ///
 /// Under the original key (client -> VIP): where it goes. Under the reply key (backend -> client): the

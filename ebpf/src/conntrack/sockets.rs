@@ -5,7 +5,7 @@
 
 use crate::packet::{
     TCP_ACK,
-    hook::{Hook, TcpSocket},
+    hook::{Hook, SocketTuple, TcpSocket},
     parse::{Flow, Segment},
     width::Width,
 };
@@ -16,8 +16,17 @@ use remuda_abi::{addr::PROTO_TCP, endpoint::Local};
 pub struct Place<W: Width> {
     pub ip_be: W::Addr,
     pub port_be: u16,
-    /// As [`crate::packet::hook::SocketTuple::netns_id`].
+    /// As [`SocketTuple::netns_id`].
     pub netns_id: u32,
+}
+
+impl<W: Width> Place<W> {
+    /// The key for looking up the socket here that is connected to this peer.
+    #[cfg_attr(target_arch = "bpf", inline(always))]
+    pub(crate) fn connected_to(&self, peer_be: W::Addr, peer_port_be: u16) -> SocketTuple {
+        let ([a, b], [c, d]) = (peer_port_be.to_ne_bytes(), self.port_be.to_ne_bytes());
+        W::socket_tuple(peer_be, self.ip_be, u32::from_ne_bytes([a, b, c, d]), self.netns_id)
+    }
 }
 
 /// Does a socket of this backend have the flow, with the client's port as the backend would see it?
@@ -29,8 +38,7 @@ pub fn confirms<W: Width, H: Hook>(
     client_port_be: u16,
     segment: Segment,
 ) -> bool {
-    let ([a, b], [c, d]) = (client_port_be.to_ne_bytes(), place.port_be.to_ne_bytes());
-    let at = W::socket_tuple(flow.ip.src_be, place.ip_be, u32::from_ne_bytes([a, b, c, d]), place.netns_id);
+    let at = place.connected_to(flow.ip.src_be, client_port_be);
     match flow.ip.proto {
         PROTO_TCP => fits(&p.tcp_socket(&at), segment),
         // One that is not connected serves anybody, and proves nothing.
@@ -41,9 +49,8 @@ pub fn confirms<W: Width, H: Hook>(
 /// Does the UDP socket that sent this have no other client?
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn is_connected<W: Width, H: Hook>(p: &mut H, sent: &Flow<W>, netns_id: u32) -> bool {
-    let ([a, b], [c, d]) = (sent.dst_port_be().to_ne_bytes(), sent.src_port_be().to_ne_bytes());
-    let ports_be = u32::from_ne_bytes([a, b, c, d]);
-    p.is_udp_connected(&W::socket_tuple(sent.ip.dst_be, sent.ip.src_be, ports_be, netns_id))
+    let socket = Place::<W> { ip_be: sent.ip.src_be, port_be: sent.src_port_be(), netns_id };
+    p.is_udp_connected(&socket.connected_to(sent.ip.dst_be, sent.dst_port_be()))
 }
 
 /// Is it known where its sockets are? Those of the host itself are here.

@@ -43,6 +43,7 @@ pub fn translate<W: Width, H: Hook, T: TablesOf<W>>(
     flow: &mut Flow<W>,
 ) -> Result<(), DropReason> {
     let key = original_key(from.vni, flow);
+    // VERIFIER: `to` is always replaced below, but must not start as uninitialised stack.
     let (mut to, mut replies) = (direct::unchanged(&key), TAKEN);
     if let Some(known) = known::<W, T>(t, host, &key) {
         (to, replies) = (known, reply_state::<W, T>(t, host, &key, &known));
@@ -92,7 +93,7 @@ pub fn target<W: Width, T: TablesOf<W>>(t: &T, host: &Host, vni: u32, flow: &Flo
     let key = original_key(vni, flow);
     let to = Addresses::<W>::vip_flow(t, &key)?;
     // Unlike `known`, this accepts a direct flow, which has no backend that could have gone.
-    if to.backend_id != direct::NO_BACKEND && !is_alive::<W, T>(t, host, &to) {
+    if to.backend_id != DIRECT_FLOW && !is_alive::<W, T>(t, host, &to) {
         return None;
     }
     Some(tuple(host, &key, &to))

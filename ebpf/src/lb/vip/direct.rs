@@ -5,7 +5,7 @@
 
 use super::{TAKEN, free_port, original_key, remember, reply_key, reply_state, tcp_flags, tuple};
 use crate::{
-    conntrack::{admission, state},
+    conntrack::{admission, sockets, state},
     packet::{TCP_ACK, TCP_SYN, hook::Hook, nat, parse::Flow, width::Width},
     tables::{Addresses, TablesOf},
 };
@@ -13,12 +13,10 @@ use remuda_abi::{
     addr::PROTO_TCP,
     counter::DropReason,
     endpoint::Endpoint,
-    flow::{FlowKey, FlowState, VipFlow},
+    flow::{DIRECT_FLOW, FlowKey, FlowState, VipFlow},
     host::Host,
 };
 
-/// The backend id in the entries of a direct flow. No backend has it.
-pub(super) const NO_BACKEND: u32 = 0;
 /// A UDP flow without a connected socket keeps its port for this long after a datagram. Most have been closed, and a
 /// client that opens a socket for each request would soon hold all its ports.
 const UNCONNECTED_TICKS: i32 = 5;
@@ -37,7 +35,7 @@ pub(crate) fn has_port_conflict<W: Width, H: Hook, T: TablesOf<W>>(
         return false;
     }
     let key = original_key(from.vni, flow);
-    if Addresses::<W>::vip_flow(t, &key).is_some_and(|to| to.backend_id == NO_BACKEND) {
+    if Addresses::<W>::vip_flow(t, &key).is_some_and(|to| to.backend_id == DIRECT_FLOW) {
         return true;
     }
     let can_open = key.proto != PROTO_TCP || tcp_flags(p, flow).unwrap_or(0) & (TCP_SYN | TCP_ACK) == TCP_SYN;
@@ -51,7 +49,7 @@ pub(super) fn unchanged<A: Copy>(key: &FlowKey<A>) -> VipFlow<A> {
         ip_be: key.dst_be,
         port_be: key.dst_port_be,
         client_port_be: key.src_port_be,
-        backend_id: NO_BACKEND,
+        backend_id: DIRECT_FLOW,
         last_seen_tick: 0,
         state: 0,
     }
@@ -70,7 +68,7 @@ pub(crate) fn resolve_port_conflict<W: Width, H: Hook, T: TablesOf<W>>(
     let (flags, is_tcp) = (tcp_flags(p, flow)?, key.proto == PROTO_TCP);
     let (mut to, mut replies) = (unchanged(&key), TAKEN);
     if let Some(tracked) = Addresses::<W>::vip_flow(t, &key)
-        && tracked.backend_id == NO_BACKEND
+        && tracked.backend_id == DIRECT_FLOW
     {
         let is_of_earlier_flow = match is_tcp {
             true => (flags & TCP_SYN != 0) & (tracked.state != FlowState::New as u32),
@@ -125,6 +123,6 @@ pub(super) fn has_udp_socket<W: Width, H: Hook, T: TablesOf<W>>(
     peer: &VipFlow<W::Addr>,
 ) -> bool {
     let Some(client) = Addresses::<W>::local(t, from.vni, flow.ip.src_be) else { return false };
-    let ([a, b], [c, d]) = (peer.port_be.to_ne_bytes(), peer.client_port_be.to_ne_bytes());
-    p.is_udp_connected(&W::socket_tuple(peer.ip_be, flow.ip.src_be, u32::from_ne_bytes([a, b, c, d]), client.netns_id))
+    let socket = sockets::Place::<W> { ip_be: flow.ip.src_be, port_be: peer.client_port_be, netns_id: client.netns_id };
+    p.is_udp_connected(&socket.connected_to(peer.ip_be, peer.port_be))
 }
