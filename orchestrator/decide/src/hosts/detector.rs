@@ -122,12 +122,11 @@ impl Detector {
 
     /// A report of the host arrived. `is_applied`: it has applied an assignment; only then is a lost host back.
     pub fn reported(&mut self, node_id: u32, is_applied: bool, now_ms: u64) {
+        // After a pause of the server, reports can come before the tick that forgives it.
+        let pause_ms = self.pause_ms(now_ms).unwrap_or(0);
         let Some(host) = self.hosts.get_mut(&node_id) else { return };
         let was_awaited = host.is_awaited();
         if host.is_late(now_ms) {
-            // After a pause of the server, reports can come before the tick that forgives it.
-            let gap_ms = self.ticked_ms.map_or(0, |ticked_ms| now_ms.saturating_sub(ticked_ms));
-            let pause_ms = if gap_ms > PAUSE_MS { gap_ms } else { 0 };
             self.congestion.note_late_heartbeat(host.silence_ms(now_ms).saturating_sub(pause_ms), now_ms);
         }
         host.reported(is_applied, now_ms);
@@ -221,12 +220,16 @@ impl Detector {
 
     /// Our own absence is nobody's silence: the clock of every host stood still meanwhile.
     fn forgive_pause(&mut self, now_ms: u64) {
-        let before = self.ticked_ms.replace(now_ms);
-        let gap_ms = before.map_or(0, |before| now_ms.saturating_sub(before));
-        if gap_ms > PAUSE_MS {
+        if let Some(gap_ms) = self.pause_ms(now_ms) {
             self.overload.note_pause(gap_ms, now_ms);
             self.hosts.values_mut().for_each(|host| host.forgive(gap_ms - TICK_MS, now_ms));
         }
+        self.ticked_ms = Some(now_ms);
+    }
+
+    /// The time since the last tick, if it is so long that the server must have been paused.
+    fn pause_ms(&self, now_ms: u64) -> Option<u64> {
+        Some(now_ms.saturating_sub(self.ticked_ms?)).filter(|gap_ms| *gap_ms > PAUSE_MS)
     }
 
     /// Decides about hosts that would be lost now: placed elsewhere, or held by the brake.
