@@ -11,11 +11,17 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use remuda_api::link::discovery::{DIRECTORY_INTERVAL_MS, DiscoverRequest};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::{Client, Identity, Patience};
 
 /// Two heartbeats are missing, and the third is late.
 const SILENCE: Duration = Duration::from_millis(DIRECTORY_INTERVAL_MS * 5 / 2);
+/// Replaces [`SILENCE`] while a new leader receives all hosts. Its heartbeats are late then, and each search costs a
+/// handshake with every other server.
+const NEW_LEADER_SILENCE: Duration = Duration::from_secs(4);
+/// For how long after the move a leader is new.
+const NEW_LEADER_PERIOD: Duration = Duration::from_secs(30);
 /// A server of release 0.1.0 has no discovery. It is asked again this often, because it may have been upgraded.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(5);
 /// A search looks this often for an address that `remuda reconnect` has stored.
@@ -25,10 +31,10 @@ const SETTLE: Duration = Duration::from_millis(20);
 
 /// Runs for as long as the agent does.
 pub(crate) async fn run(identity: Arc<Identity>) -> Infallible {
-    let has_leader = watch::Sender::new(false);
+    let (has_leader, mut moved) = (watch::Sender::new(false), None);
     loop {
         let leader = tokio::select! {
-            never = follow(&identity, &has_leader) => match never {},
+            never = follow(&identity, &has_leader, moved) => match never {},
             leader = find_leader(&identity, &has_leader) => leader,
         };
         tracing::info!("the server at {leader} is the leader; leaving {}", identity.servers.current());
@@ -37,29 +43,17 @@ pub(crate) async fn run(identity: Arc<Identity>) -> Infallible {
         identity.is_back().notify_waiters();
         // The new connection gets the same time as a heartbeat before another search begins.
         has_leader.send_replace(true);
+        moved = Some(Instant::now());
     }
 }
 
 /// Follows the current server's announcements, and keeps `has_leader` up to date.
-async fn follow(identity: &Identity, has_leader: &watch::Sender<bool>) -> Infallible {
+async fn follow(identity: &Identity, has_leader: &watch::Sender<bool>, moved: Option<Instant>) -> Infallible {
     let set = |value: bool| has_leader.send_if_modified(|held| std::mem::replace(held, value) != value);
     let mut patience = Patience::default();
     loop {
         let heartbeat = watch::Sender::new(false);
-        let mut heartbeats = heartbeat.subscribe();
-        let timer = async {
-            let mut is_expected = true;
-            loop {
-                tokio::select! {
-                    biased;
-                    _ = heartbeats.changed() => is_expected = *heartbeats.borrow_and_update(),
-                    () = tokio::time::sleep(SILENCE), if is_expected => {
-                        is_expected = false;
-                        set(false);
-                    }
-                }
-            }
-        };
+        let timer = watch_silence(heartbeat.subscribe(), moved, || _ = set(false));
         let listen = async {
             let mut directories = identity.client().discover(DiscoverRequest {}).await?.into_inner();
             while let Some(directory) = directories.message().await? {
@@ -78,13 +72,34 @@ async fn follow(identity: &Identity, has_leader: &watch::Sender<bool>) -> Infall
             ended = listen => ended,
             // A call with the new certificate confirms the renewal.
             () = identity.renewed.notified() => continue,
-            () = timer => continue,
+            never = timer => match never {},
         };
         set(false);
         identity.reload_keys();
         match ended {
             Err(status) if status.code() == tonic::Code::Unimplemented => tokio::time::sleep(UNSUPPORTED_PAUSE).await,
             _ => patience.wait_or_back(identity).await,
+        }
+    }
+}
+
+/// Calls `on_silence` whenever a heartbeat is overdue. The value of a heartbeat is whether another one will follow.
+/// `moved` is when the agent moved to this server.
+async fn watch_silence(
+    mut heartbeats: watch::Receiver<bool>,
+    moved: Option<Instant>,
+    on_silence: impl Fn(),
+) -> Infallible {
+    let mut is_expected = true;
+    loop {
+        let is_new = moved.is_some_and(|moved| moved.elapsed() < NEW_LEADER_PERIOD);
+        tokio::select! {
+            biased;
+            _ = heartbeats.changed() => is_expected = *heartbeats.borrow_and_update(),
+            () = tokio::time::sleep(if is_new { NEW_LEADER_SILENCE } else { SILENCE }), if is_expected => {
+                is_expected = false;
+                on_silence();
+            }
         }
     }
 }
@@ -129,4 +144,35 @@ async fn leads(identity: &Identity, mut client: Client) -> Result<bool, tonic::S
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// How often the server counts as silent if its heartbeats arrive after these pauses.
+    async fn silences(moved: Option<Instant>, pauses_s: &[u64]) -> usize {
+        let (heartbeat, count) = (watch::Sender::new(false), Cell::new(0));
+        let timer = watch_silence(heartbeat.subscribe(), moved, || count.set(count.get() + 1));
+        let server = async {
+            for pause_s in pauses_s {
+                tokio::time::sleep(Duration::from_secs(*pause_s)).await;
+                heartbeat.send_replace(true);
+            }
+        };
+        tokio::select! {
+            never = timer => match never {},
+            () = server => count.get(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_heartbeats_start_no_search_only_while_the_leader_is_new() {
+        assert_eq!(silences(None, &[1, 3, 1, 3]).await, 2);
+        assert_eq!(silences(Some(Instant::now()), &[1, 3, 1, 3]).await, 0);
+        assert_eq!(silences(Some(Instant::now()), &[5, 3]).await, 1);
+        assert_eq!(silences(Some(Instant::now()), &[3; 12]).await, 2);
+    }
 }
