@@ -75,7 +75,7 @@ impl Tls {
         let builder = ServerConfig::builder_with_provider(Arc::new(remuda_tls::provider()));
         let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
         let mut config = builder.with_cert_resolver(Arc::new(Resolver(shared)));
-        config.ticketer = rustls::crypto::ring::Ticketer::new()?;
+        config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new()?;
         let stream = Arc::new(config.clone()).into();
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         Ok(Tls { http: Arc::new(config).into(), stream })

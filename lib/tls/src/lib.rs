@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, WebPkiServerVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
@@ -29,10 +29,9 @@ pub enum Trust {
     Roots(Arc<RootCertStore>),
 }
 
-/// The cryptography of all of Remuda's TLS. It has no post-quantum key exchange.
+/// The cryptography of all of Remuda's TLS. It prefers the post-quantum key exchange X25519MLKEM768.
 pub fn provider() -> CryptoProvider {
-    #[expect(deprecated, reason = "the alternative, aws-lc-rs, would add a second library of ciphers beside ring")]
-    ring::default_provider()
+    aws_lc_rs::default_provider()
 }
 
 /// Starts a client configuration that accepts only the servers of `trust`.

@@ -2,6 +2,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
+use rustls::{HandshakeKind, NamedGroup};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
@@ -24,7 +25,8 @@ impl Fleet {
     fn issue(&self, name: &str) -> CertifiedKey {
         let key = KeyPair::generate().unwrap();
         let leaf = CertificateParams::new([name.to_owned()]).unwrap().signed_by(&key, &self.issuer).unwrap();
-        let key = ring::sign::any_supported_type(&PrivateKeyDer::try_from(key.serialize_der()).unwrap()).unwrap();
+        let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+        let key = provider().key_provider.load_private_key(key).unwrap();
         CertifiedKey::new(vec![leaf.der().clone(), self.ca.clone()], key)
     }
 
@@ -72,6 +74,23 @@ async fn the_fleets_server_is_accepted_at_any_address() {
     for trust in [ours.pinned(), ours.roots()] {
         assert_accepted(trust, &ours.issue(SERVER_NAME)).await;
     }
+}
+
+#[tokio::test]
+async fn a_post_quantum_key_is_agreed_in_one_round_trip() {
+    let ours = Fleet::new();
+    let server = rustls::ServerConfig::builder_with_provider(Arc::new(provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(ours.issue(SERVER_NAME))));
+    let connector = TlsConnector::from(Arc::new(http_client(ours.pinned()).unwrap()));
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let accept = TlsAcceptor::from(Arc::new(server)).accept(far);
+    let (connected, _accepted) = tokio::join!(connector.connect(ADDRESS.try_into().unwrap(), near), accept);
+    let (_, session) = connected.unwrap().into_inner();
+    assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519MLKEM768);
+    assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
 }
 
 #[tokio::test]
