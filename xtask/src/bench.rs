@@ -91,11 +91,13 @@ pub fn run(args: &Args) -> Result<()> {
     if !args.no_build && cfg!(debug_assertions) {
         return cargo::continue_with_benchmarks("release");
     }
-    if selected.iter().any(|(name, _)| !NO_FLEET.contains(name)) {
+    let has_fleet = selected.iter().any(|(name, _)| !NO_FLEET.contains(name));
+    let has_own_proxy = selected.iter().any(|(name, _)| *name == "http") && std::env::var_os(http::PROXY_ENV).is_none();
+    if has_fleet {
         setup::bench()?;
-        if !args.no_build {
-            cargo::build_remuda()?;
-        }
+    }
+    if (has_fleet || has_own_proxy) && !args.no_build {
+        cargo::build_remuda()?;
     }
     for (name, bench) in selected {
         println!("bench {name}");

@@ -18,6 +18,8 @@ use super::fleet::BASELINE_ENV;
 use super::report::{Report, median};
 use crate::{cargo, setup};
 
+/// Names another command that runs the proxy, such as the `standalone` example of its crate.
+pub const PROXY_ENV: &str = "REMUDA_BENCH_PROXY";
 const ROUNDS: usize = 7;
 const ROUND_SECONDS: u32 = 2;
 /// wrk stalls for about 50 ms while it does its TLS handshakes. In a round of this length, that is less than 1% of the time.
@@ -52,11 +54,7 @@ fn rounds(count: usize) -> std::ops::Range<usize> {
 pub fn run() -> Result<()> {
     setup::bench()?;
     remuda_lab::conda::PEERS.install()?;
-    // Any command that runs the proxy, such as the `standalone` example of its crate.
-    let program = match std::env::var_os("REMUDA_BENCH_PROXY") {
-        Some(program) => PathBuf::from(program),
-        None => cargo::build_remuda().map(|()| cargo::at("target/release/remuda"))?,
-    };
+    let program = std::env::var_os(PROXY_ENV).map_or_else(|| cargo::at("target/release/remuda"), PathBuf::from);
     let site = Site::create("http")?;
     let _backend = site.backend()?;
     let mut report = Report::new("http");

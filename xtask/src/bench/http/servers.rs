@@ -100,11 +100,13 @@ impl Site {
         netns::inside(&self.netns, || pin_thread(core).and_then(|()| work()))?
     }
 
-    /// Trusts the proxies' certificate, and resumes no session.
+    /// Trusts the proxies' certificate, and resumes no session. It offers one key exchange, so that all do the same work.
     pub fn client_tls(&self) -> Result<Arc<ClientConfig>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.directory.join("cert.pem"))?)?;
-        let builder = ClientConfig::builder_with_provider(remuda_tls::provider().into());
+        let mut provider = remuda_tls::provider();
+        provider.kx_groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
+        let builder = ClientConfig::builder_with_provider(provider.into());
         let mut config =
             builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         config.resumption = rustls::client::Resumption::disabled();
