@@ -105,6 +105,7 @@ const FEATURES: &[&str] = &[
     remuda_api::policy::PUBLISHED_IDENTITY_FEATURE,
     remuda_api::scaling::WAKE_FEATURE,
     remuda_api::ingress::FEATURE,
+    remuda_api::ingress::LARGE_KEYS_FEATURE,
     remuda_routes::FEATURE,
     remuda_api::link::docker_api::FEATURE,
     remuda_api::swarm::FEATURE,

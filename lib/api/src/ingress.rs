@@ -18,6 +18,8 @@ pub const STACK: &str = "remuda-ingress";
 pub const SERVICE: &str = "proxy";
 /// In [`crate::link::HostFacts::features`]: the agent can run and configure the proxy.
 pub const FEATURE: &str = "ingress";
+/// In [`crate::link::HostFacts::features`]: the host's proxy and server can load P-521 keys, and RSA keys above 4,096 bits.
+pub const LARGE_KEYS_FEATURE: &str = "large-certificate-keys";
 /// The start of the IDs of those [`crate::assignment::Blob`]s that configure the proxy.
 pub const BLOB_PREFIX: &str = "ingress/";
 

@@ -2,12 +2,14 @@
 
 use std::collections::HashMap;
 
+use remuda_api::ingress::LARGE_KEYS_FEATURE;
 use remuda_decide::state::{Certificate, State};
 pub use remuda_decide::table::Cipher;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::extensions::GeneralName;
+use x509_parser::public_key::PublicKey;
 
 /// The start of the keys of ACME certificates. The host name follows.
 pub const ACME_PREFIX: &str = Certificate::ACME_PREFIX;
@@ -55,6 +57,25 @@ pub fn record(name: &str, chain_pem: &str, key_pem: &[u8], cipher: &dyn Cipher) 
         Err(rustls::Error::InconsistentKeys(_)) => Err("the key does not belong to the first certificate".into()),
         Err(error) => Err(format!("the certificate or key cannot be used: {error}")),
     }
+}
+
+/// Fails if a host runs an earlier release, which cannot load the record's key.
+pub fn check_hosts(state: &State, record: &Certificate) -> Result<(), String> {
+    match state.host_without(LARGE_KEYS_FEATURE) {
+        Some(host) if has_large_key(&record.chain_pem) => {
+            Err(format!("host {host} cannot load a P-521 key or an RSA key above 4,096 bits: upgrade it first"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn has_large_key(chain_pem: &str) -> bool {
+    let Ok(der) = CertificateDer::from_pem_slice(chain_pem.as_bytes()) else { return false };
+    x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, leaf)| match leaf.public_key().parsed() {
+        Ok(PublicKey::EC(point)) => point.key_size() > 384,
+        Ok(PublicKey::RSA(key)) => key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8 > 4_096,
+        _ => false,
+    })
 }
 
 /// The record for [`SELF_SIGNED`].

@@ -79,7 +79,7 @@ fn is_staging(chain_pem: &str) -> bool {
     x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, leaf)| leaf.issuer().to_string().contains("(STAGING)"))
 }
 
-/// Stores the candidates that are better than what is stored. Fails if there is no room.
+/// Stores the candidates that are better than what is stored. Fails if there is no room, or if a host cannot load a key.
 pub fn apply(
     state: &mut State,
     candidates: Vec<Candidate>,
@@ -108,6 +108,7 @@ pub fn apply(
             None => ("add", renewal_note),
         };
         if matches!(action, "add" | "replace") {
+            certificates::check_hosts(state, &record).map_err(|error| format!("{name}: {error}"))?;
             if !state.certificates.contains_key(&key) && state.certificates.len() >= CERTIFICATES_MAX {
                 return Err(format!("the import would exceed the limit of {CERTIFICATES_MAX} certificates"));
             }

@@ -186,6 +186,7 @@ fn uploaded(fleet: &Fleet, key: &str, upload: &CertificateUpload) -> Result<stat
     if record.not_after_ms <= fleet.now_ms() {
         return Err(Refusal::invalid_field("certificate", format!("it expired at {}", rfc3339(record.not_after_ms))));
     }
+    certificates::check_hosts(&fleet.state(), &record).map_err(|error| Refusal::invalid_field("certificate", error))?;
     Ok(record)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remuda_api::blob::Content;
-use remuda_api::ingress::{AcmeSettings, CertificateUpload, DnsChallenge, IngressSettings};
+use remuda_api::ingress::{AcmeSettings, CertificateUpload, DnsChallenge, IngressSettings, LARGE_KEYS_FEATURE};
 use remuda_decide::persist::{self, Loaded, Write};
 use remuda_decide::state::{Certificate, State};
 use remuda_ingress::renewal::{Challenge, Suggestion};
@@ -281,6 +281,50 @@ fn an_import_skips_what_is_worse_and_names_every_invalid_certificate() {
         .map(|(label, one)| (label.to_owned(), one));
     let errors = import::prepare(&uploads.into(), &Inverter).err().unwrap();
     assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["key", "name"]);
+}
+
+#[test]
+fn a_key_that_earlier_releases_cannot_load_waits_for_the_upgrade_of_all_hosts() {
+    let certificate = |algorithm: &'static rcgen::SignatureAlgorithm| {
+        let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
+        let params = rcgen::CertificateParams::new(["a.test".into()]).unwrap();
+        upload((params.self_signed(&key).unwrap().pem(), key.serialize_pem()))
+    };
+    let (p384, p521) = (certificate(&rcgen::PKCS_ECDSA_P384_SHA384), certificate(&rcgen::PKCS_ECDSA_P521_SHA512));
+    let mut fleet = Fleet::on();
+    fleet.add_host(1, &[LARGE_KEYS_FEATURE]);
+    fleet.add_host(2, &[]);
+    let candidates = import::prepare(&[("a".to_owned(), p521.clone())].into(), &Inverter).unwrap();
+    let error = import::apply(&mut fleet.state, candidates, &Inverter, NOW_MS).unwrap_err();
+    assert!(error.starts_with("a.test: host h2 cannot load"), "{error}");
+    assert!(!fleet.state.certificates.contains_key("acme:a.test"));
+    assert_eq!(import(&mut fleet, &[&p384], 0), ["a.test add"]);
+    let accepts_rsa = |bits| certificates::check_hosts(&fleet.state, &with_rsa_key(bits)).is_ok();
+    assert_eq!([2_048, 4_096, 4_104, 8_192].map(accepts_rsa), [true, true, false, false]);
+
+    fleet.state.certificates.remove("acme:a.test");
+    fleet.add_host(2, &[LARGE_KEYS_FEATURE]);
+    assert_eq!(import(&mut fleet, &[&p521], 0), ["a.test add"]);
+}
+
+/// Only the size of the modulus is real, because a large RSA key takes many seconds to generate.
+fn with_rsa_key(bits: u16) -> Certificate {
+    struct Public(Vec<u8>);
+    impl rcgen::PublicKeyData for Public {
+        fn der_bytes(&self) -> &[u8] {
+            &self.0
+        }
+        fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+            &rcgen::PKCS_RSA_SHA256
+        }
+    }
+    let der =
+        |tag: u8, body: &[u8]| [&[tag, 0x82][..], &u16::try_from(body.len()).unwrap().to_be_bytes(), body].concat();
+    let modulus = der(2, &[vec![0], vec![0xff; usize::from(bits / 8)]].concat());
+    let public = Public(der(0x30, &[modulus, vec![2, 3, 1, 0, 1]].concat()));
+    let issuer = rcgen::Issuer::new(rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    let chain_pem = rcgen::CertificateParams::default().signed_by(&public, &issuer).unwrap().pem();
+    Certificate { chain_pem, ..Certificate::default() }
 }
 
 #[test]

@@ -41,7 +41,7 @@ impl Fleet {
         self.edit(stack, |service| service.confined_to = Some([stack.to_owned()].into()));
     }
 
-    fn add_host(&mut self, id: u32, features: &[&str]) {
+    pub fn add_host(&mut self, id: u32, features: &[&str]) {
         let features = features.iter().map(|name| (*name).to_owned()).collect();
         let runtimes = vec!["docker".into(), "process".into()];
         let facts = HostFacts { features, runtimes, underlay_ip: format!("192.0.2.{id}"), ..HostFacts::default() };
