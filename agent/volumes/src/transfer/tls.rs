@@ -52,7 +52,7 @@ fn derive(grant: &Grant) -> Result<(Arc<CertifiedKey>, Arc<SameKey>)> {
         hex::decode(&grant.0).ok().filter(|secret| secret.len() == KEY_BYTES).context("the grant is invalid")?;
     let seed = ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &secret), KEY_LABEL);
     let encoded = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], seed.as_ref()].concat());
-    let key = rustls::crypto::aws_lc_rs::sign::any_eddsa_type(&encoded)?;
+    let key = remuda_tls::provider().key_provider.load_private_key(encoded.into())?;
     let public = key.public_key().context("the key has no public part")?.to_vec();
     Ok((Arc::new(CertifiedKey::new(vec![public.clone().into()], key)), Arc::new(SameKey(public))))
 }
