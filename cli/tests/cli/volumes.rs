@@ -198,6 +198,41 @@ fn a_restore_takes_this_fleets_snapshot_and_shows_the_origin_of_another() {
 }
 
 #[test]
+fn a_restore_names_a_lost_fleets_snapshot_until_its_data_is_backed_up_again() {
+    let (own, live) = (listed("cc", "current", "f1"), listed("dd", "other-fleet", "f2"));
+    let (old, lost) = (listed("aa", "other-fleet", "f2"), listed("bb", "other-fleet", "f2"));
+    let restored = |id: &str, state: &str, finished: &str| {
+        let mut restore = operation("restore", state, "done");
+        (restore["snapshot"], restore["finished"]) = (id.into(), finished.into());
+        ok(json!([restore]))
+    };
+    let (before, after) = ("2000-01-01T00:00:00.000Z", "2002-01-01T00:00:00.000Z");
+    for (all, operations, has_warning) in [
+        (json!([old, lost, own]), ok(json!([])), true),
+        (json!([old, lost, own]), Reply::Json(403, json!({"title": "Forbidden", "status": 403})), true),
+        (json!([old, lost, own]), restored("bb", "succeeded", before), false),
+        (json!([old, lost, own]), restored("bb", "succeeded", after), true),
+        (json!([old, lost, own]), restored("bb", "failed", before), true),
+        (json!([old, lost, own]), restored("cc", "succeeded", before), true),
+        (json!([old, lost, own, live]), ok(json!([])), false),
+    ] {
+        let server = Server::start(&[
+            ("GET volumes/shop_data/snapshots", ok(all)),
+            ("GET volume-operations", operations),
+            ("GET volumes/shop_data", ok(volume("shop_data"))),
+            ("POST volumes/shop_data/restore", ok(operation("restore", "succeeded", "done"))),
+        ]);
+        let (code, output) = run_on_terminal(server.command(&["volume", "restore", "shop_data"]), "y\n");
+        let shown = output.split_once(QUESTION).unwrap().0;
+        let snapshot = format!("latest snapshot is bb of {TIME}");
+        for part in ["warning: another fleet", snapshot.as_str(), "`remuda volume restore shop_data bb`"] {
+            assert_eq!(shown.contains(part), has_warning, "{part}: {output}");
+        }
+        assert_eq!((code, &json_body(&server, "POST")["snapshot"]), (0, &json!("cc")), "{output}");
+    }
+}
+
+#[test]
 fn earlier_snapshots_are_deleted_only_beside_a_current_one_and_with_consent() {
     let (earlier, list) = (listed("aa", "earlier", "f1"), "GET volumes/shop_data/snapshots");
     let server = Server::start(&[

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
+use remuda_api::moment::unix_ns;
 use remuda_api::resource::{Host, HostState, VolumeDetails};
-use remuda_api::volume::operation::{VolumeBackup, VolumeRestore};
+use remuda_api::volume::operation::{OperationKind, OperationState, VolumeBackup, VolumeOperation, VolumeRestore};
 use remuda_api::volume::target::{Snapshot, SnapshotOrigin, Target};
 
 use super::operations::{FollowArgs, start};
@@ -185,10 +186,46 @@ async fn choose(args: &RestoreArgs, client: &Client) -> Result<Snapshot, Failure
         (_, Some(id)) => {
             Err(Failure::new(format!("`{id}` is the start of {} snapshot IDs", found.len())).advice(advice))
         }
-        (_, None) => Snapshot::preferred(&found).cloned().ok_or_else(|| {
-            Failure::new(format!("this server has ordered no snapshot of volume {volume}, so name one")).advice(advice)
-        }),
+        (_, None) => {
+            let Some(chosen) = Snapshot::preferred(&found) else {
+                let message = format!("this server has ordered no snapshot of volume {volume}, so name one");
+                return Err(Failure::new(message).advice(advice));
+            };
+            warn_of_lost_fleet(volume, chosen, &found, client).await;
+            Ok(chosen.clone())
+        }
     }
+}
+
+/// If a stack is deployed on a new fleet before its data is restored, the preferred snapshot is of an empty volume.
+async fn warn_of_lost_fleet(volume: &str, chosen: &Snapshot, all: &[Snapshot], client: &Client) {
+    let Some(lost) = latest_of_previous_fleet(all) else { return };
+    let operations: Vec<VolumeOperation> =
+        client.look_up_query(&["volume-operations"], &[("volume", volume)]).await.unwrap_or_default();
+    if operations.iter().any(|operation| is_recovery_before(operation, chosen, all)) {
+        return;
+    }
+    let (id, time) = (short_id(&lost.id), time_and_age(&lost.time));
+    errln!("warning: another fleet backed up {volume} before this one did; this fleet's snapshot may lack that data");
+    errln!("  the other fleet's latest snapshot is {id} of {time}");
+    errln!("  if you never restored it, run `remuda volume restore {volume} {id}` with the same options");
+}
+
+/// The latest snapshot of another fleet that made none after this fleet's first one. `all` is sorted by time.
+fn latest_of_previous_fleet(all: &[Snapshot]) -> Option<&Snapshot> {
+    let (before, since) = all.split_at(all.iter().position(|snapshot| snapshot.origin.is_own())?);
+    let has_ended = |old: &Snapshot| since.iter().all(|new| new.fleet != old.fleet);
+    before.iter().rfind(|old| old.origin == SnapshotOrigin::OtherFleet && has_ended(old))
+}
+
+/// Whether `operation` restored another fleet's snapshot before `chosen` was made.
+fn is_recovery_before(operation: &VolumeOperation, chosen: &Snapshot, all: &[Snapshot]) -> bool {
+    let restored = all.iter().find(|snapshot| operation.snapshot.as_ref() == Some(&snapshot.id));
+    let times_ns = operation.finished.as_deref().and_then(unix_ns).zip(unix_ns(&chosen.time));
+    operation.kind == OperationKind::Restore
+        && operation.state == OperationState::Succeeded
+        && restored.is_some_and(|snapshot| snapshot.origin == SnapshotOrigin::OtherFleet)
+        && times_ns.is_some_and(|(restored_ns, chosen_ns)| restored_ns <= chosen_ns)
 }
 
 /// `snapshot ID in TARGET (ORIGIN, environment NAME, stack NAME) of TIME`.
