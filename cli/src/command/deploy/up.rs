@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use remuda_api::apply::{ChangeAction, ServiceChange, StackApplied, StackApply};
 use remuda_api::link::AnonymousVolume;
 use remuda_api::resource::{Problem, Service, ServiceState, Stack};
-use remuda_api::source::{SOURCE_MAX_BYTES, StackSource};
+use remuda_api::source::{SOURCE_MAX_BYTES, StackSource, StoredSource};
 use remuda_api::spec::StackSpec;
 use remuda_api::update::RolloutOrder;
 use remuda_compose::Build;
@@ -115,6 +115,8 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
     if !is_change && (args.confirm_upgrade || args.rollback) {
         return answer(&args, &Client::new(connection.connection()?)?).await;
     }
+    // `load` also sets the field if services are named.
+    let has_no_source_flag = args.no_source;
     let (spec, builds, files) = load(&mut args)?;
     let recreated = take_recreated(&spec, &mut args)?;
     let client = Client::new(connection.connection()?)?;
@@ -141,6 +143,9 @@ pub async fn run(mut args: Args, connection: &ConnectionArgs) -> Outcome {
     }
     let restarted = recreate(&client, &spec, &recreated, &mut applied).await;
     show(&applied, &args)?;
+    if has_no_source_flag {
+        note_stored_source(&client, &stack).await;
+    }
     restarted?;
     let Some(counting) = counting else { return told(&applied, None, &args).map(|()| ExitCode::SUCCESS) };
     let goal = Goal {
@@ -312,6 +317,14 @@ fn source(spec: &StackSpec, files: &Given, args: &Args) -> Option<Box<StackSourc
     };
     errln!("note: the server does not store the file for the web UI: {reason}");
     None
+}
+
+/// `--no-source` leaves the files of an earlier deployment, which may contain passwords.
+async fn note_stored_source(client: &Client, stack: &str) {
+    let stored = client.look_up::<StoredSource>(&["stacks", stack, "source"]).await;
+    if stored.is_ok_and(|stored| stored.source.is_some()) {
+        errln!("note: an earlier deployment's files are still stored; `remuda stack source rm {stack}` deletes them");
+    }
 }
 
 /// The specs that a plan compares. The deployed one is only fetched if a service has changed fields.

@@ -84,6 +84,22 @@ fn a_project_is_edited_without_its_directory_and_without_its_secrets() {
 }
 
 #[test]
+fn no_source_notes_the_files_that_stay_stored() {
+    let fleet = Fleet::new();
+    let file = fleet.shop(1);
+    let has_note = |flags: &[&str]| {
+        let said = fleet.done(&[&["up", "-d", "-s", "shop", "-f", &file], flags].concat());
+        said.err.contains("`remuda stack source rm shop`")
+    };
+    assert!(!has_note(&["--no-source"]), "nothing is stored yet");
+    assert!(!has_note(&[]));
+    assert!(!has_note(&["web"]));
+    assert!(has_note(&["--no-source"]));
+    assert!(has_note(&["--no-source", "-o", "json"]));
+    assert!(!request(&fleet, "GET", "/source", &Value::Null)["source"].is_null());
+}
+
+#[test]
 fn an_input_with_the_value_of_a_secret_is_neither_stored_nor_treated_as_empty() {
     let fleet = Fleet::new();
     let first_error = |source: &Value| request(&fleet, "POST", "/plan", source)["errors"][0]["message"].to_string();
