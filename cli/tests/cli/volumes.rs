@@ -295,6 +295,24 @@ fn a_generated_password_is_printed_even_if_the_response_is_lost() {
 }
 
 #[test]
+fn a_new_target_notes_that_hosts_can_delete_its_backups_unless_the_servers_prune_it() {
+    for (is_new, is_pruned, has_note) in [(true, false, true), (true, true, false), (false, false, false)] {
+        let target = json!({"name": "offsite", "repository": "s3:host/bucket", "has_server_backups": false,
+            "used_by": [], "created": TIME, "is_pruned_by_servers": is_pruned});
+        let existing = if is_new { json!([]) } else { json!([target]) };
+        let server = Server::start(&[("GET volume-targets", ok(existing)), ("POST volume-targets", ok(target))]);
+        let password = server.folder.file("password", "a long enough password");
+        let add = ["volume", "target", "add", "offsite", "s3:host/bucket", "--replace", "-o", "json"];
+        let added = server.run(&[&add[..], &["--password-file", &password]].concat(), "");
+        assert_eq!(added.code, 0, "{added:?}");
+        assert_eq!(serde_json::from_str::<Value>(&added.out).unwrap()["name"], "offsite");
+        for part in ["every host can read and delete the backups", "--prune-env-file"] {
+            assert_eq!(added.err.contains(part), has_note, "{added:?}");
+        }
+    }
+}
+
+#[test]
 fn a_removal_names_the_copies_that_remain() {
     let copy = json!({"id": "c1", "kind": "old", "host": "h3", "path": "/c1", "time": TIME});
     let server = Server::start(&[("DELETE volumes/shop_data", ok(json!([copy])))]);

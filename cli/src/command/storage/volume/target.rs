@@ -206,6 +206,12 @@ async fn add(args: AddArgs, client: &Client) -> Result<(), Failure> {
     if old.is_some_and(|old| old.is_pruned_by_servers) && !target.is_pruned_by_servers {
         errln!("warning: the hosts delete its snapshots now, because no --prune option is set");
     }
+    if old.is_none() && !target.is_pruned_by_servers {
+        errln!(
+            "note: every host can read and delete the backups in this target; to prevent deletion, use append-only \
+             REST or S3 storage with --prune-env-file or --prune-repository"
+        );
+    }
     if let Some(host) = &target.only_on {
         errln!("warning: {host} has this directory and another host does not; is the share mounted on every host?");
     }
