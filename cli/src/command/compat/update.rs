@@ -70,6 +70,12 @@ pub async fn run(args: Args, client: &Client) -> Outcome {
     let mut spec: StackSpec = client.get(&["stacks", &stack, "spec"]).await?;
     let wanted =
         spec.services.get_mut(&service).ok_or_else(|| Failure::new(format!("{stack}/{service} was removed")))?;
+    // Before the change, because the note also explains why --label-rm does not find a service label.
+    for (verb, is_used) in [("add", !args.label_add.is_empty()), ("rm", !args.label_rm.is_empty())] {
+        if is_used {
+            errln!("note: --label-{verb} changes container labels; for Docker's meaning, use --service-label-{verb}");
+        }
+    }
     change(wanted, &args)?;
     let body =
         StackApply { spec, check_index: Some(held.generation), cause: args.cause.clone(), ..StackApply::default() };

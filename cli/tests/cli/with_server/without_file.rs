@@ -123,6 +123,26 @@ fn a_forced_update_replaces_containers_also_with_a_change_in_place() {
 }
 
 #[test]
+fn label_flags_change_container_labels_and_name_the_flags_with_dockers_meaning() {
+    let fleet = Fleet::new();
+    fleet.done(&["up", "-f", &fleet.folder.file("a.yaml", "services: {web: {command: [web]}}"), "-s", "shop", "-d"]);
+    let update = |flag: &str, value: &str| {
+        let said = fleet.done(&["service", "update", "-d", flag, value, "shop/web"]);
+        let spec: Value = serde_json::from_str(&fleet.done(&["export", "shop", "-o", "spec"]).out).expect("JSON");
+        (said.err, ["labels", "service_labels"].map(|field| spec["services"]["web"][field]["a"].clone()))
+    };
+    let (notes, labels) = update("--service-label-add", "a=service");
+    assert!(!notes.contains("container labels"), "{notes}");
+    assert_eq!(labels, [Value::Null, Value::from("service")]);
+    let (notes, labels) = update("--label-add", "a=container");
+    assert!(notes.contains("container labels; for Docker's meaning, use --service-label-add\n"), "{notes}");
+    assert_eq!(labels, [Value::from("container"), Value::from("service")]);
+    let (notes, labels) = update("--label-rm", "a");
+    assert!(notes.contains("container labels; for Docker's meaning, use --service-label-rm\n"), "{notes}");
+    assert_eq!(labels, [Value::Null, Value::from("service")]);
+}
+
+#[test]
 fn an_update_rejects_replicas_for_a_service_that_scales_automatically() {
     let fleet = Fleet::new();
     let text = "services: {web: {command: [web], x-remuda: {autoscale: {min: 2, max: 6, cpu: 70}}}}";
