@@ -5,7 +5,7 @@ use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use remuda_throttle::Rate;
 use serde::Serialize;
@@ -87,7 +87,7 @@ impl Log {
     }
 
     fn append(&self, record: &impl Serialize) {
-        let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+        let time = format!("{:.3}", jiff::Timestamp::now());
         let line = serde_json::to_vec(&Line { time, record });
         let mut buffer = lock(&self.buffer);
         match line {

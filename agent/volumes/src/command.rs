@@ -29,7 +29,7 @@ pub(crate) async fn run(job: &Job, container: &str, argv: &[String], limit: Dura
         }
     };
     let Ok(code) = tokio::time::timeout(limit, exit).await else {
-        bail!("{program} in {container} did not end within {}", humantime::format_duration(limit));
+        bail!("{program} in {container} did not end within {}", remuda_api::units::duration(limit));
     };
     match (code.with_context(|| format!("run {program} in {container}"))?, String::from_utf8_lossy(&stderr).trim()) {
         (0, _) => Ok(()),

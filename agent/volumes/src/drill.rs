@@ -103,7 +103,7 @@ async fn supervise(container: &DrillContainer, drill: &Drill) -> Result<()> {
     };
     // An exit explains a failed command, and invalidates a passed one.
     container.namespace().await.map_err(Error::msg)?;
-    let limit = humantime::format_duration(limit);
+    let limit = remuda_api::units::duration(limit);
     result.map_err(|_| anyhow!("the drill did not pass within {limit}: {}", *last_failure.borrow()))?
 }
 

@@ -21,7 +21,7 @@ pub(crate) async fn run(
         work.await
     };
     let outcome = tokio::time::timeout(limit, stopped_work).await.unwrap_or_else(|_| {
-        Err(anyhow!("the containers had to be stopped for more than {}", humantime::format_duration(limit)))
+        Err(anyhow!("the containers had to be stopped for more than {}", remuda_api::units::duration(limit)))
     });
     match (outcome, suspension.resume().await) {
         (Err(error), Err(start)) => bail!("{start}; before that: {error:#}"),

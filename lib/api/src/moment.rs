@@ -1,48 +1,33 @@
 //! Times as text: RFC 3339.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
 
 /// 2500-01-01T00:00:00Z.
 const PARSED_END_S: u64 = 16_725_225_600;
-/// 9999-12-31T23:59:59.999Z, the last time that RFC 3339 can express.
-const FORMATTED_MAX_MS: u64 = 253_402_300_799_999;
 
 /// Unix nanoseconds of `2026-11-20T16:27:06.632767924Z`, with up to nine digits of a second; None if it is none, is
 /// before 1970 (`0001-01-01T00:00:00Z` is a container engine's *never*), or after 2500.
 pub fn unix_ns(text: &str) -> Option<u64> {
-    let (date, time) = text.split_once('T')?;
-    // humantime reads UTC only, and accepts a fraction of any length.
-    let (time, offset_s) = offset(time)?;
-    let is_fraction =
-        |digits: &str| (1..=9).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    if time.split_once('.').is_some_and(|(_, fraction)| !is_fraction(fraction)) {
-        return None;
-    }
-    let since = humantime::parse_rfc3339(&format!("{date}T{time}Z")).ok()?.duration_since(UNIX_EPOCH).ok()?;
-    let ns = u64::try_from(since.as_nanos()).ok().filter(|_| since.as_secs() < PARSED_END_S)?;
-    ns.checked_add_signed(-offset_s * 1_000_000_000)
-}
-
-/// The time without its `Z`, `+02:00`, and how far ahead of UTC it is, seconds.
-fn offset(time: &str) -> Option<(&str, i64)> {
-    if let Some(utc) = time.strip_suffix('Z') {
-        return Some((utc, 0));
-    }
-    let at = time.rfind(['+', '-'])?;
-    let (time, offset) = time.split_at(at);
-    let (hours, minutes) = offset.get(1..)?.split_once(':')?;
-    let seconds = hours.parse::<u32>().ok()?.min(24) * 3600 + minutes.parse::<u32>().ok()?.min(59) * 60;
-    Some((time, if offset.starts_with('-') { -i64::from(seconds) } else { i64::from(seconds) }))
+    let ns = u64::try_from(text.parse::<Timestamp>().ok()?.as_nanosecond()).ok()?;
+    (ns / 1_000_000_000 < PARSED_END_S).then_some(ns)
 }
 
 /// In UTC with milliseconds: `2026-11-20T10:03:00.250Z`.
 pub fn rfc3339(unix_ms: u64) -> String {
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms.min(FORMATTED_MAX_MS))).to_string()
+    format!("{:.3}Z", utc(unix_ms))
 }
 
 /// In UTC with whole seconds, for messages: `2026-11-20T10:03:00Z`.
 pub fn rfc3339_seconds(unix_ms: u64) -> String {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(unix_ms.min(FORMATTED_MAX_MS))).to_string()
+    format!("{:.0}Z", utc(unix_ms))
+}
+
+/// Saturates at the end of the year 9999, the last time that RFC 3339 can express.
+fn utc(unix_ms: u64) -> DateTime {
+    DateTime::constant(1970, 1, 1, 0, 0, 0, 0).saturating_add(Duration::from_millis(unix_ms))
 }
 
 #[cfg(test)]

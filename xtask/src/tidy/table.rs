@@ -15,7 +15,7 @@ pub enum Rule {
 }
 
 /// Small libraries without I/O that any crate may use.
-pub const UTILITIES: &[&str] = &["hex", "humantime", "remuda-throttle", "remuda-tls", "strsim"];
+pub const UTILITIES: &[&str] = &["hex", "remuda-throttle", "remuda-tls", "strsim"];
 
 /// Dependencies of the CLI that only a host needs.
 pub const HOST_ONLY: &[&str] = &["remuda-agent", "remuda-orchestrator", "remuda-cni", "remuda-dns", "remuda-sys"];

@@ -1,10 +1,12 @@
 //! What the agent writes: events, load balancer addresses, and the annotations and the network condition of its node.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use http::Method;
 use kube::Client;
+use remuda_api::moment::rfc3339_seconds;
+use remuda_sys::clock::now_ms;
 use remuda_sys::problems::Problems;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
@@ -27,7 +29,7 @@ const PATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Creates an event for each warning, until the sender is dropped.
 pub(crate) async fn report(client: Client, node_name: String, mut warnings: mpsc::Receiver<Warning>) {
     while let Some(warning) = warnings.recv().await {
-        let (path, event) = event(&warning, &node_name, SystemTime::now());
+        let (path, event) = event(&warning, &node_name, now_ms());
         let mut backoff = RETRY;
         for attempt in 1..=EVENT_ATTEMPTS {
             let Err(error) = send(&client, Method::POST, &path, &event).await else { break };
@@ -47,11 +49,11 @@ pub(crate) async fn report(client: Client, node_name: String, mut warnings: mpsc
 }
 
 /// Returns the path and the body. The name follows from the warning, so all nodes together create one event.
-fn event(warning: &Warning, node_name: &str, now: SystemTime) -> (String, Value) {
+fn event(warning: &Warning, node_name: &str, unix_ms: u64) -> (String, Value) {
     let (object_namespace, name) = split(&warning.key);
     let namespace = if object_namespace.is_empty() { "default" } else { object_namespace };
     let prefix = name.get(..NAME_PREFIX_MAX).unwrap_or(name).trim_end_matches(['.', '-']);
-    let (group, now) = (warning.kind.group(), humantime::format_rfc3339_seconds(now).to_string());
+    let (group, now) = (warning.kind.group(), rfc3339_seconds(unix_ms));
     let event = json!({
         "apiVersion": "v1",
         "kind": "Event",
@@ -85,8 +87,8 @@ pub(crate) enum NodePatch {
 }
 
 impl NodePatch {
-    fn body(&self, now: SystemTime) -> Value {
-        let now = humantime::format_rfc3339_seconds(now).to_string();
+    fn body(&self, unix_ms: u64) -> Value {
+        let now = rfc3339_seconds(unix_ms);
         match self {
             // A null removes the annotation.
             NodePatch::WireguardKey(key) => {
@@ -140,7 +142,7 @@ pub(crate) async fn patch_node(
             if matches!(patch, NodePatch::NetworkAvailable | NodePatch::RoutesNatively(true)) && !is_ready() {
                 continue;
             }
-            if let Err(error) = send(&client, Method::PATCH, &path, &patch.body(SystemTime::now())).await {
+            if let Err(error) = send(&client, Method::PATCH, &path, &patch.body(now_ms())).await {
                 problems.set(PATCH_PROBLEM, format!("{}: {}", patch.failure(), cause(&error)));
                 delay = backoff.next_delay();
             }

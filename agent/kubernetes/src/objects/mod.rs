@@ -10,7 +10,6 @@ mod policy;
 mod service;
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Deserializer};
 
@@ -165,9 +164,8 @@ struct Timestamp(i64);
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let time = Option::<String>::deserialize(deserializer)?.and_then(|text| humantime::parse_rfc3339(&text).ok());
-        let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        Ok(Timestamp(since.map_or(0, |since| since.as_secs() as i64)))
+        let ns = Option::<String>::deserialize(deserializer)?.and_then(|text| remuda_api::moment::unix_ns(&text));
+        Ok(Timestamp(ns.map_or(0, |ns| (ns / 1_000_000_000) as i64)))
     }
 }
 

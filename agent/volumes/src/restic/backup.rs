@@ -1,6 +1,6 @@
 //! Uploads a copy, or stopped volumes, as one snapshot.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use remuda_api::volume::report::Outcome;
@@ -45,7 +45,7 @@ pub(crate) async fn backup(
         }),
         None => false,
     };
-    let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(opened.time_ms)).to_string();
+    let time = remuda_api::moment::rfc3339(opened.time_ms);
     // With --force, restic reads every file instead of trusting its times.
     let mut call = Call::new(["backup", "--json", "--force"]).with(tag_option(tags)?).with([
         format!("--time={}", time.trim_end_matches('Z').replace('T', " ")),

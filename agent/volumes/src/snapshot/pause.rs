@@ -140,7 +140,7 @@ impl<'a> Pause<'a> {
             bail!(
                 "the copy needed a pause of more than {}, and was discarded: allow a longer pause in the volume's \
                  `snapshot` settings, or use a file system with reflinks",
-                humantime::format_duration(limit)
+                remuda_api::units::duration(limit)
             );
         };
         let value = outcome?;

@@ -31,7 +31,7 @@ fn in_words(seconds: u64) -> String {
 
 /// Of `2026-11-20T10:03:00.250Z`.
 fn unix_s(time: &str) -> Option<u64> {
-    Some(humantime::parse_rfc3339(time).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+    Some(remuda_api::moment::unix_ns(time)? / 1_000_000_000)
 }
 
 #[cfg(test)]

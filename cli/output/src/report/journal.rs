@@ -54,7 +54,7 @@ fn redacted(line: &str, redactor: &Redactor) -> Option<String> {
 fn is_head(text: &str) -> bool {
     let words: Vec<&str> = text.split_whitespace().collect();
     let [time, "INFO" | "WARN" | "ERROR", module] = words[..] else { return false };
-    humantime::parse_rfc3339(time).is_ok() && module.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c))
+    remuda_api::moment::unix_ns(time).is_some() && module.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c))
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ pub struct SessionArgs {
     #[arg(long = "admin-group", value_name = "GROUP")]
     admin_groups: Vec<String>,
     /// How long a login lasts [default: 16h]
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = remuda_api::units::parse_duration)]
     session_ttl: Option<Duration>,
     #[command(flatten)]
     result: ResultArgs,
@@ -98,7 +98,7 @@ pub struct ExternalArgs {
     #[arg(long)]
     skip_check: bool,
     /// How often the server checks that its users are still enabled at the provider; 0s means never [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = remuda_api::units::parse_duration)]
     check_interval: Option<Duration>,
     #[command(flatten)]
     sessions: SessionArgs,

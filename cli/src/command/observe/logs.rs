@@ -113,8 +113,8 @@ fn may_colour() -> bool {
 
 /// RFC 3339, whichever way it was typed.
 fn since(text: &str) -> Result<String, String> {
-    if unix_ns(text).is_some() {
-        return Ok(text.to_owned());
+    if let Some(ns) = unix_ns(text) {
+        return Ok(rfc3339(ns / 1_000_000));
     }
     let ago = quantity::duration(text)
         .map_err(|_| "expected a timestamp such as 2026-11-20T10:03:00Z, or a duration such as 10m or 2h".to_owned())?;
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_time_is_one_or_lies_some_time_ago() {
-        assert_eq!(since("2026-11-20T10:03:00Z").as_deref(), Ok("2026-11-20T10:03:00Z"));
+        assert_eq!(since("2026-11-20 12:03+02:00").as_deref(), Ok("2026-11-20T10:03:00.000Z"));
         let ago = |text: &str| unix_ns(&since(text).expect("a time")).expect("RFC 3339");
         assert!(ago("2h") < ago("1h") && ago("1h") < ago("0s"));
         for wrong in ["", "yesterday", "-1m", "2026-11-20"] {

@@ -137,7 +137,7 @@ impl<'a> Options<'a> {
     /// A duration such as `1m30s`, or a number of seconds.
     pub fn duration_ms(&mut self, key: &str) -> Result<Option<u64>, String> {
         let parse = |text: &str| {
-            let parsed = text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text));
+            let parsed = text.parse().map(Duration::from_secs).or_else(|_| remuda_api::units::parse_duration(text));
             let parsed = parsed.map_err(|_| format!("{text:?} is not a period such as 1s or 1m"))?;
             Ok(u64::try_from(parsed.as_millis()).unwrap_or(u64::MAX))
         };

@@ -86,7 +86,7 @@ pub(super) fn adaptive(
             ignore("balance", "it needs a TCP port and a cluster IP in the first service CIDR");
         }
         Some("adaptive") => {
-            let parse = |text| u64::try_from(humantime::parse_duration(text).ok()?.as_millis()).ok();
+            let parse = |text| u64::try_from(remuda_api::units::parse_duration(text).ok()?.as_millis()).ok();
             let warmup_ms =
                 service.warmup.as_deref().map_or(Some(WARMUP_DEFAULT_MS), parse).filter(|ms| *ms <= WARMUP_MAX_MS);
             if warmup_ms.is_none() {

@@ -30,7 +30,7 @@ impl Row for Flow {
 
 /// `7s`, `1h2m3s`: without spaces, so that the value stays one column.
 fn seconds(count: u64) -> String {
-    humantime::format_duration(Duration::from_secs(count)).to_string().replace(' ', "")
+    remuda_api::units::duration(Duration::from_secs(count)).replace(' ', "")
 }
 
 fn service(flow: &Flow) -> String {

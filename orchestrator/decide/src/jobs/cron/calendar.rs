@@ -10,6 +10,7 @@ use croner::Cron;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use remuda_api::scaling::Schedule;
+use remuda_api::units;
 
 /// Enough for a date that occurs once in 28 years.
 const TRANSITIONS_MAX: usize = 128;
@@ -102,7 +103,7 @@ impl Times {
         }
         if let Some(interval) = text.strip_prefix("@every ") {
             let is_valid = |interval: &Duration| interval.subsec_nanos() == 0 && !interval.is_zero();
-            let interval = humantime::parse_duration(interval.trim()).ok().filter(is_valid);
+            let interval = units::parse_duration(interval.trim()).ok().filter(is_valid);
             let seconds = interval.and_then(|interval| i64::try_from(interval.as_secs()).ok());
             return seconds.map(Times::Every).ok_or_else(|| "`@every` needs whole seconds, such as 90s".to_owned());
         }
