@@ -6,6 +6,7 @@
 mod containerd;
 mod disks;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use remuda_agent_dataplane::netlink::inbound::listening_ports;
@@ -44,12 +45,18 @@ impl Inspector {
 
 impl Step for Inspector {
     async fn run(&mut self) -> Outcome {
-        let disks = self.disks.measure().await;
+        let binds = bind_sources(&self.shown.borrow());
+        let disks = self.disks.measure(binds).await;
         let (shown, runtimes) = (self.shown.borrow().clone(), self.runtimes.clone());
         let listeners = blocking(move || listeners(&shown, &runtimes)).await;
         self.publish.send_replace(Some(Inspection { disks, listeners }));
         Ok(Next::Wait)
     }
+}
+
+fn bind_sources(shown: &Shown) -> BTreeSet<String> {
+    let units = shown.desired.iter().flat_map(|desired| desired.units.values());
+    disks::of_binds(units.flat_map(|unit| &unit.spec.engine.mounts))
 }
 
 fn listeners(shown: &Shown, runtimes: &Runtimes) -> Vec<Listeners> {

@@ -1,10 +1,13 @@
-//! Measures the disks of Docker, its image store, its volumes and the agent.
+//! Measures the disks of Docker, its image store, its volumes, writable bind mounts and the agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::sys::statvfs::{FsFlags, statvfs};
+use remuda_api::engine::Mount;
 use remuda_api::inspection::{DISKS_MAX, Disk, VOLUME_ROLE_PREFIX};
+use remuda_api::link::DataSource;
 use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -16,7 +19,11 @@ use crate::runtime::Engine;
 const WAIT: Duration = Duration::from_secs(1);
 /// After this time, the file system counts as not responding.
 const HUNG_AFTER: Duration = Duration::from_secs(15);
+/// More than are reported, because most bind sources share a file system.
+const DIRECTORIES_MAX: usize = 4 * DISKS_MAX;
 const STORE_ROLE: &str = "containerd";
+/// The measurement of a bind source that is not reported.
+const NO_SIZE: [u64; 5] = [0; 5];
 
 type Measurement = oneshot::Receiver<Result<[u64; 5], String>>;
 
@@ -50,12 +57,15 @@ impl Disks {
         Disks { data_dir, engine, store: StoreDirectory::default(), known: BTreeMap::new() }
     }
 
-    pub(super) async fn measure(&mut self) -> Vec<Disk> {
-        let (directories, unknown) = self.directories().await;
+    pub(super) async fn measure(&mut self, binds: BTreeSet<String>) -> Vec<Disk> {
+        let (directories, unknown) = self.directories(binds).await;
         let mut before = std::mem::take(&mut self.known);
         for directory in &directories {
             let mut watched = before.remove(&directory.role).unwrap_or_default();
-            watched.pending.get_or_insert_with(|| (directory.measure(), Instant::now()));
+            watched.pending.get_or_insert_with(|| match &self.engine {
+                Some(engine) if is_bind(&directory.role) => (directory.measure_bind(engine.clone()), Instant::now()),
+                _ => (directory.measure(), Instant::now()),
+            });
             self.known.insert(directory.role.clone(), watched);
         }
         let (deadline, mut disks) = (Instant::now() + WAIT, Vec::from_iter(unknown));
@@ -64,12 +74,12 @@ impl Disks {
                 disks.extend(watched.collect(directory, deadline).await);
             }
         }
-        disks
+        without_redundant_binds(disks)
     }
 
     /// Docker's come first, because the first role of a file system names its problem. Also returns the image store
     /// if its directory cannot be found.
-    async fn directories(&mut self) -> (Vec<Directory>, Option<Disk>) {
+    async fn directories(&mut self, binds: BTreeSet<String>) -> (Vec<Directory>, Option<Disk>) {
         let (mut all, mut unknown) = (Vec::new(), None);
         let is_full =
             |role: &str| self.known.get(role).and_then(|one| one.last.as_ref()).is_some_and(|disk| disk.is_full);
@@ -93,7 +103,14 @@ impl Disks {
         }
         let own = Directory { role: "agent".into(), path: self.data_dir.clone(), root: PathBuf::new() };
         all.insert(all.iter().take_while(|one| !one.role.starts_with(VOLUME_ROLE_PREFIX)).count(), own);
-        all.truncate(DISKS_MAX - usize::from(unknown.is_some()));
+        if self.engine.is_some() {
+            all.extend(binds.into_iter().map(|source| Directory {
+                role: format!("{VOLUME_ROLE_PREFIX}{source}"),
+                path: source.into(),
+                root: PathBuf::new(),
+            }));
+        }
+        all.truncate(DIRECTORIES_MAX);
         (all, unknown)
     }
 }
@@ -117,7 +134,46 @@ fn of_engine(root_dir: &Path, store: Option<&Path>, root: &Path, mounts: &str) -
         .collect()
 }
 
+/// The host paths that containers store data in.
+pub(super) fn of_binds<'a>(mounts: impl Iterator<Item = &'a Mount>) -> BTreeSet<String> {
+    mounts.filter(|mount| DataSource::is_tracked(mount)).map(|mount| mount.source.clone()).collect()
+}
+
+/// A bind source has the role of a volume that is named by its path, because servers of every version keep placing
+/// containers on a host with a full volume.
+fn is_bind(role: &str) -> bool {
+    role.strip_prefix(VOLUME_ROLE_PREFIX).is_some_and(|name| name.starts_with('/'))
+}
+
+/// Sockets, devices, missing paths and read-only file systems have no size. Neither have pseudo file systems.
+fn bind_space(path: &Path) -> [u64; 5] {
+    let is_writable = statvfs(path).is_ok_and(|fs| !fs.flags().contains(FsFlags::ST_RDONLY));
+    let is_storage = is_writable && (path.is_dir() || path.is_file());
+    if is_storage { remuda_sys::machine::disk_space(path).unwrap_or(NO_SIZE) } else { NO_SIZE }
+}
+
+/// Removes the bind sources that have no size, or whose file system is already listed, and applies the limit.
+fn without_redundant_binds(mut disks: Vec<Disk>) -> Vec<Disk> {
+    let mut devices = BTreeSet::new();
+    disks.retain(|disk| {
+        let is_new = devices.insert(disk.device) && (disk.used_bytes > 0 || disk.available_bytes > 0);
+        is_new || !disk.error.is_empty() || !is_bind(&disk.role)
+    });
+    disks.truncate(DISKS_MAX);
+    disks
+}
+
 impl Directory {
+    /// Uses a thread in the engine's mount namespace, where symbolic links lead to the files that the container gets.
+    fn measure_bind(&self, engine: Engine) -> Measurement {
+        let ((send, receive), path) = (oneshot::channel(), self.path.clone());
+        tokio::spawn(async move {
+            let space = engine.in_namespace(move || Ok(bind_space(&path))).await;
+            drop(send.send(Ok(space.unwrap_or(NO_SIZE))));
+        });
+        receive
+    }
+
     /// Uses a thread of its own, because a network file system can block it for ever.
     fn measure(&self) -> Measurement {
         let ((send, receive), mut path) = (oneshot::channel(), self.root.clone().into_os_string());
@@ -157,6 +213,42 @@ mod tests {
                       overlay /srv/docker/overlay2/1f/merged overlay rw 0 0\n";
         let found = of_engine(Path::new("/srv/docker"), None, Path::new("/proc/7/root"), mounts);
         assert_eq!(found.iter().map(|one| one.role.as_str()).collect::<Vec<_>>(), ["docker", "volumes", "volume:db"]);
+    }
+
+    #[test]
+    fn only_writable_bind_sources_that_store_files_are_measured() {
+        let bind = |(source, read_only): (&str, bool)| Mount {
+            kind: "bind".into(),
+            source: source.into(),
+            read_only,
+            ..Mount::default()
+        };
+        let mounts = [("/srv/db", false), ("/srv/db", false), ("/srv/www", true), ("/run/app", false)].map(bind);
+        assert_eq!(Vec::from_iter(of_binds(mounts.iter())), ["/srv/db"]);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
+        let _socket = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
+        assert_ne!(bind_space(directory.path()), NO_SIZE);
+        assert_eq!([at("socket"), at("missing"), "/dev/null".into()].map(|path| bind_space(&path)), [NO_SIZE; 3]);
+    }
+
+    #[test]
+    fn a_bind_source_is_listed_if_it_hangs_or_adds_a_file_system() {
+        let disk = |role: &str, device: u64, size: u64| Disk::new(role, "/", Ok([device, size, 0, 0, 0]), false);
+        let listed = without_redundant_binds(vec![
+            disk("docker", 1, 9),
+            disk("volumes", 1, 9),
+            disk("volume:/beside-docker", 1, 9),
+            disk("volume:/mnt/a", 2, 9),
+            disk("volume:/mnt/b", 2, 9),
+            disk("volume:/pseudo", 3, 0),
+            Disk::new("volume:/nfs", "/nfs", Err("no response".into()), false),
+        ]);
+        let roles: Vec<&str> = listed.iter().map(|disk| disk.role.as_str()).collect();
+        assert_eq!(roles, ["docker", "volumes", "volume:/mnt/a", "volume:/nfs"]);
+        let on_devices = |devices: Vec<u64>| Vec::from_iter(devices.into_iter().map(|one| disk("volume:/a", one, 9)));
+        assert_eq!(without_redundant_binds(on_devices([vec![1; 100], vec![2]].concat())).len(), 2);
+        assert_eq!(without_redundant_binds(on_devices((1..100).collect())).len(), DISKS_MAX);
     }
 
     #[tokio::test]

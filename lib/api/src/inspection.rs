@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 /// In [`crate::link::HostFacts::features`]: the agent sends an [`Inspection`] at this interval.
 pub const FEATURE: &str = "inspection";
 pub const INTERVAL_MS: u64 = 5_000;
-/// The start of the [`Disk::role`] of one volume that has a file system of its own.
+/// The start of the [`Disk::role`] of one volume or bind source that has a file system of its own.
 pub const VOLUME_ROLE_PREFIX: &str = "volume:";
 /// The server keeps no more disks of a host.
 pub const DISKS_MAX: usize = 64;
@@ -56,7 +56,7 @@ impl Inspection {
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Disk {
-    /// What the directory contains: `docker`, `volumes`, `containerd`, `volume:NAME`, `agent` or `server`.
+    /// What the directory contains: `docker`, `volumes`, `containerd`, `volume:NAME`, `volume:/BIND_SOURCE`, `agent` or `server`.
     #[prost(string, tag = "1")]
     pub role: String,
     #[prost(string, tag = "2")]

@@ -57,7 +57,24 @@ fn a_host_whose_docker_disk_is_full_is_reported_and_gets_no_new_containers() -> 
     until_problems(&fleet, "disk-full", &[])?;
     fleet.remuda(&["scale", "a/idle=3"])?;
     ensure!(fleet.containers()?.iter().any(|container| container["host"] == "h2"));
+    a_full_bind_mount_is_reported(&fleet, "h2")?;
     a_full_image_store_is_reported(&fleet, "h1")
+}
+
+/// The disk is mounted only in the mount namespace of the host's Docker.
+fn a_full_bind_mount_is_reported(fleet: &Fleet, host: &str) -> Result<()> {
+    let source = fleet.lab.dir().join("bound").display().to_string();
+    in_volumes(fleet, host, &format!("mkdir {source} && mount -t tmpfs -o size=8m small {source}"))?;
+    fleet.lab.load_image("localhost/web", 80)?;
+    let placement = format!("placement: {{constraints: [node.hostname == {host}]}}");
+    let service = format!("image: localhost/web, volumes: ['{source}:/data'], deploy: {{{placement}}}");
+    fleet.deploy("b", &format!("services: {{web: {{{service}}}}}"))?;
+    in_volumes(fleet, host, &format!("dd if=/dev/zero of={source}/fill bs=1M count=9; true"))?;
+    let full = until_problems(fleet, "disk-full", &[&format!("disk-full:{host}:volume:{source}")])?.remove(0);
+    let expected = format!("the disk of a bind mount ({source}) is full: 100% used, 0 left");
+    ensure!(text(&full, "message") == expected, "{full}");
+    in_volumes(fleet, host, &format!("rm {source}/fill"))?;
+    until_problems(fleet, "disk-full", &[]).map(drop)
 }
 
 /// Restarts the host's Docker as Engine 28, with the containerd image store on a small disk, and fills that disk.

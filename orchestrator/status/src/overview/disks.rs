@@ -64,7 +64,10 @@ fn report(Located { owner, node_id, disk }: &Located, findings: &mut Findings) {
             ("Docker's data".to_owned(), "; `docker system df` shows what Docker uses")
         }
         "agent" | "server" => (format!("the {}'s data", disk.role), ""),
-        role => (format!("volume {}", role.trim_start_matches(VOLUME_ROLE_PREFIX)), ""),
+        role => match role.trim_start_matches(VOLUME_ROLE_PREFIX) {
+            path if path.starts_with('/') => ("a bind mount".to_owned(), ""),
+            name => (format!("volume {name}"), ""),
+        },
     };
     let subject = format!("the disk of {content} ({})", disk.path);
     if !disk.error.is_empty() {

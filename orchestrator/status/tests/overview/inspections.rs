@@ -40,6 +40,16 @@ fn a_full_disk_is_reported_once_and_explains_failing_containers() {
 }
 
 #[test]
+fn a_full_disk_under_a_bind_mount_is_reported_and_does_not_close_the_host() {
+    let disks = vec![Disk::new("volume:/srv/db", "/srv/db", Ok([1, 95, 0, 0, 0]), false)];
+    let inspection = Inspection { disks, ..Inspection::default() };
+    assert!(!inspection.is_disk_full());
+    let status = inspected(&fleet(1, 1), inspection, 0);
+    assert_eq!(groups(&status), [vec!["disk-full:h1:volume:/srv/db"]]);
+    assert_eq!(status.problems[0].message, "the disk of a bind mount (/srv/db) is full: 100% used, 0 left");
+}
+
+#[test]
 fn the_disks_of_a_host_without_a_current_inspection_are_unknown() {
     let unknown =
         [0, 60_000].map(|age_ms| is_unknown(&inspected(&fleet(1, 1), Inspection::default(), age_ms), "disks"));
