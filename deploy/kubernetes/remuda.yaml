@@ -41,6 +41,7 @@ metadata:
     remuda.io/dns-address: "10.96.0.10"
     remuda.io/cluster-cidr: "10.244.0.0/16"
     remuda.io/service-cidr: ""
+    remuda.io/supports-transition: "true"
 spec:
   selector:
     matchLabels:

@@ -54,6 +54,20 @@ pub fn discovery(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The modes of encryption that the chart rejects as the next step of the installed release.
+pub fn rejected_encryption(cluster: &Cluster) -> Result<Vec<&'static str>> {
+    let (chart, mut rejected) = (std::path::absolute(CHART)?.display().to_string(), Vec::new());
+    for mode in ["none", "transition", "wireguard"] {
+        let value = format!("--set=encryption={mode}");
+        let args = ["template", "remuda", &chart, "--namespace=kube-system", "--dry-run=server", &value];
+        if let Err(error) = cluster.run("helm", &args) {
+            ensure!(format!("{error:#}").contains("--wait --set encryption=transition`"), "{error:#}");
+            rejected.push(mode);
+        }
+    }
+    Ok(rejected)
+}
+
 /// The installed plugin runs in a root that has no library, and raises the loopback interface of a namespace.
 pub fn static_plugin(cluster: &Cluster) -> Result<()> {
     let versions = cluster.shell("n1", "echo {} | CNI_COMMAND=VERSION chroot /opt/cni/bin /remuda")?;

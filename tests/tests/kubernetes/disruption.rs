@@ -9,6 +9,7 @@ use remuda_lab::built;
 use remuda_lab::kubernetes::Cluster;
 use serde_json::{Value, json};
 
+use crate::chart::rejected_encryption;
 use crate::services;
 use crate::site::{AGENT_PID, ask, deploy, eventually, fixture, on_remuda, outcome, pod_ip};
 
@@ -227,6 +228,12 @@ fn encryption_rollout(cluster: &Cluster) -> Result<()> {
         let packets = cluster.shell("n2", "cat /sys/class/net/remudawg*/statistics/rx_packets")?;
         anyhow::Ok(packets.lines().filter_map(|line| line.parse::<u64>().ok()).sum::<u64>())
     };
+    let rejects = |modes: &[&str]| {
+        let rejected = rejected_encryption(cluster)?;
+        ensure!(rejected == modes, "the chart rejects {rejected:?} instead of {modes:?}");
+        anyhow::Ok(())
+    };
+    rejects(&["wireguard"])?;
     under_traffic(cluster, "rollout of encryption=transition", &EVERY_PATH, &|| {
         cluster.install(&built("remuda"), &["encryption=transition"])?;
         let before = received()?;
@@ -235,8 +242,10 @@ fn encryption_rollout(cluster: &Cluster) -> Result<()> {
             Ok(())
         })
     })?;
-    for (mode, keys) in [("wireguard", 2), ("off", 1)] {
+    rejects(&[])?;
+    for (mode, keys, opposite) in [("wireguard", 2, "none"), ("off", 1, "wireguard")] {
         set_encryption_of_n1(cluster, mode)?;
+        rejects(&[opposite])?;
         eventually(&format!("a node in transition works beside one with {mode}"), &|| {
             let annotations = cluster.kubectl("get nodes -o jsonpath={..metadata.annotations}")?;
             ensure!(annotations.matches("wireguard-key").count() == keys, "{annotations}");

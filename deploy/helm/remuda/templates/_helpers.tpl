@@ -71,6 +71,26 @@ Arguments: the root context, the component, its flag, and the annotation of the 
 {{- end -}}
 {{- end }}
 
+{{/* The mode of encryption in a list of the agent's arguments, named as in the chart's values. */}}
+{{- define "remuda.encryptionIn" -}}
+{{ join " " . | regexFind "--encryption[= ][a-z]+" | regexFind "(transition|wireguard)$" | default "none" }}
+{{- end }}
+
+{{/* A node with wireguard cannot reach one with none, so a rollout from one to the other splits the cluster. */}}
+{{- define "remuda.checkEncryption" -}}
+{{- $installed := lookup "apps/v1" "DaemonSet" .Release.Namespace .Release.Name -}}
+{{- $flag := ternary "" (printf "--encryption=%s" .Values.encryption) (eq .Values.encryption "none") -}}
+{{- $to := include "remuda.encryptionIn" (append (.Values.extraArgs | default list) $flag) -}}
+{{- /* Versions up to 0.2.0 lack this annotation. They must be upgraded with none, which removes their keys. */ -}}
+{{- $removesOldKeys := and (eq $to "none") (not (dig "metadata" "annotations" "remuda.io/supports-transition" "" $installed)) -}}
+{{- range dig "spec" "template" "spec" "containers" list $installed -}}
+{{- $from := include "remuda.encryptionIn" (.args | default list) -}}
+{{- if and (eq .name "agent") (ne $from $to) (not (has "transition" (list $from $to))) (not $removesOldKeys) -}}
+{{- fail (printf "changing encryption from %s to %s in one step would split the cluster; first repeat this upgrade with `--wait --set encryption=transition`" $from $to) -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
 {{/* What every pod of the chart needs to run on a node that has no pod network. */}}
 {{- define "remuda.placement" -}}
 hostNetwork: true

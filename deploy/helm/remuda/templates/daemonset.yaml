@@ -1,3 +1,4 @@
+{{- include "remuda.checkEncryption" . -}}
 {{- $clusterCIDR := include "remuda.clusterCIDR" . -}}
 {{- $serviceCIDR := include "remuda.serviceCIDR" . -}}
 {{- $balancer := .Values.loadBalancer | default dict -}}
@@ -12,6 +13,7 @@ metadata:
     remuda.io/dns-address: {{ include "remuda.dnsAddress" . | quote }}
     remuda.io/cluster-cidr: {{ $clusterCIDR | quote }}
     remuda.io/service-cidr: {{ $serviceCIDR | quote }}
+    remuda.io/supports-transition: "true"
 spec:
   selector:
     matchLabels:
