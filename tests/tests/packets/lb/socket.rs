@@ -4,18 +4,20 @@
 use crate::{
     datapath::{Datapath, Raw},
     frame::Ip,
+    frame6::inside,
     traffic::more,
     world::*,
 };
 use aya::{
     maps::HashMap,
-    programs::{BtfTracePoint, CgroupAttachMode, CgroupSock, CgroupSockAddr},
+    programs::{BtfTracePoint, CgroupAttachMode, CgroupSock, CgroupSockAddr, SockOps},
 };
 use remuda_abi::{
     addr::ip_be,
     frontend::{BACKEND_DRAINING, FrontendKey, Policy},
     host::HOST_RESCUES,
     names::{map, program},
+    outcome::{HOST_EJECTS, Outcomes, WATCH_EJECT, WATCH_SOCKETS},
     rescue::Rescue,
     socket::*,
     traffic::Failure,
@@ -23,7 +25,7 @@ use remuda_abi::{
 use std::{
     fs::File,
     io::{ErrorKind, Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
+    net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     os::fd::AsRawFd,
     time::Duration,
 };
@@ -266,6 +268,28 @@ fn spread(count: usize) -> ([usize; 2], Vec<TcpStream>) {
     let clients = (0..count).map(connect).collect();
     let got = listeners.map(|l| std::iter::from_fn(|| l.accept().ok()).count());
     (got, clients)
+}
+
+#[test]
+fn failures_over_ipv6_eject_a_backend_for_ipv6_clients_only() {
+    let mut d = attach(0);
+    let [c1, c2, vip] = [C1, C2, VIP_C2].map(|ip| Ipv6Addr::from(inside(ip)));
+    crate::scratch::ip_batch(&format!("addr add {c1} dev lo nodad\naddr add {c2} dev lo nodad\n")).unwrap();
+    let p: &mut SockOps = d.ebpf.program_mut(program::SOCK_HANDSHAKE).unwrap().try_into().unwrap();
+    p.attach(File::open(cgroup2_root()).unwrap(), CgroupAttachMode::Single).unwrap();
+    d.model.host.flags |= HOST_EJECTS;
+    with_two(&mut d, Policy::Random, 0);
+    let first = Outcomes { endpoint_id: C2_ID, flags: WATCH_SOCKETS | WATCH_EJECT, ..Outcomes::default() };
+    let mut watched: HashMap<_, u32, Raw<Outcomes>> = d.ebpf.map_mut(map::WATCHED).unwrap().try_into().unwrap();
+    watched.insert(ip_be(C2), Raw(first), 0).unwrap();
+
+    // C2 does not listen on IPv6. Three failures eject it, and a slow machine adds a few trials.
+    let _listener = TcpListener::bind((c1, 80)).unwrap();
+    let dialled = SocketAddr::from((vip, 80));
+    let failed = (0..80).filter(|_| TcpStream::connect_timeout(&dialled, TIMEOUT.unwrap()).is_err()).count();
+    assert!((3..8).contains(&failed), "{failed} connections over IPv6 failed");
+    let (got, _clients) = spread(40);
+    assert!(!got.contains(&0), "both backends get connections over IPv4: {got:?}");
 }
 
 fn open_flows(d: &Datapath) -> [i64; 2] {
