@@ -257,7 +257,7 @@ impl StackRollback {
     }
 }
 
-/// Hosts eventually delete the anonymous volumes of a replica that is gone.
+/// The anonymous volumes of a replica that is gone eventually lose their protection from pruning.
 fn has_anonymous_volumes(state: &State, service: &Service) -> bool {
     service.spec.engine.mounts.iter().any(|mount| mount.is_anonymous())
         || !anonymous::of_service(state, service).is_empty()
