@@ -80,7 +80,8 @@ async fn a_command_that_cannot_be_run_is_refused_in_words() -> Result<()> {
     }
     let pieces = runtimes.check("web-1", &words(&["no-such-thing"])).await;
     let (out, code) = collected(pieces.map_err(|error| anyhow::anyhow!("{error:?}"))?).await?;
-    assert_eq!((out.as_str(), code), ("exec: \"no-such-thing\": executable file not found in $PATH", 126));
+    let engines_code = if engine.major_version()? >= 28 { 127 } else { 126 };
+    assert_eq!((out.as_str(), code), ("exec: \"no-such-thing\": executable file not found in $PATH", engines_code));
     stop(&runtimes, "web-1", "KILL", 0).await?;
     exit_of(&runtimes, "web-1").await?;
     let ended = runtimes.check("web-1", &words(&["true"])).await.map(drop);

@@ -64,7 +64,9 @@ async fn an_application_sees_the_same_with_a_gate_as_with_a_holder() -> Result<(
         (web.engine.sysctls, web.engine.dns_opt) = (vec!["net.core.somaxconn=77".into()], vec!["timeout:1".into()]);
         let mut seen = Vec::new();
         for (spec, gate) in [(web.clone(), Gate::Stopped), (with_holder(web), Gate::Unused)] {
-            seen.push(said(&runtimes, spec).await?);
+            // Engine 28 writes the address `fe00::0` as `fe00::`.
+            let lines = said(&runtimes, spec).await?;
+            seen.push(Vec::from_iter(lines.iter().map(|line| line.replace("::0\t", "::\t"))));
             assert_eq!(runtimes.observe().await["web-1"].gate, gate);
             remove(&runtimes, "web-1").await?;
         }
