@@ -52,6 +52,7 @@ pub fn unit() -> Result<()> {
         Package::new("lego", "lego", "certificate tests: the DNS-01 client"),
         Package::new("docker.io", "dockerd", "Docker API tests: the docker CLI"),
         Package::new("git", "git", "catalog tests"),
+        Package::new("restic", "restic", "tests of the server's backups"),
         Package::new("tzdata", "/usr/share/zoneinfo/Europe/Berlin", "schedule tests"),
         Package::new("prometheus", "promtool", "checking the example alerts"),
         Package::new("slapd", "slapd", "login tests: an LDAP server"),
