@@ -1,6 +1,7 @@
 //! Measures the disks of Docker, its image store, its volumes, writable bind mounts and the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -146,10 +147,15 @@ fn is_bind(role: &str) -> bool {
 }
 
 /// Sockets, devices, missing paths and read-only file systems have no size. Neither have pseudo file systems.
-fn bind_space(path: &Path) -> [u64; 5] {
-    let is_writable = statvfs(path).is_ok_and(|fs| !fs.flags().contains(FsFlags::ST_RDONLY));
-    let is_storage = is_writable && (path.is_dir() || path.is_file());
-    if is_storage { remuda_sys::machine::disk_space(path).unwrap_or(NO_SIZE) } else { NO_SIZE }
+fn bind_space(path: &Path) -> Result<[u64; 5], String> {
+    let has_no_size = match path.metadata() {
+        Ok(found) if found.is_dir() || found.is_file() => {
+            statvfs(path).is_ok_and(|fs| fs.flags().contains(FsFlags::ST_RDONLY))
+        }
+        Ok(_) => true,
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    if has_no_size { Ok(NO_SIZE) } else { remuda_sys::machine::disk_space(path) }
 }
 
 /// Removes the bind sources that have no size, or whose file system is already listed, and applies the limit.
@@ -159,6 +165,8 @@ fn without_redundant_binds(mut disks: Vec<Disk>) -> Vec<Disk> {
         let is_new = devices.insert(disk.device) && (disk.used_bytes > 0 || disk.available_bytes > 0);
         is_new || !disk.error.is_empty() || !is_bind(&disk.role)
     });
+    // One dead mount fails every source on it, and those must not displace a measured disk.
+    disks.sort_by_key(|disk| is_bind(&disk.role) && !disk.error.is_empty());
     disks.truncate(DISKS_MAX);
     disks
 }
@@ -169,7 +177,8 @@ impl Directory {
         let ((send, receive), path) = (oneshot::channel(), self.path.clone());
         tokio::spawn(async move {
             let space = engine.in_namespace(move || Ok(bind_space(&path))).await;
-            drop(send.send(Ok(space.unwrap_or(NO_SIZE))));
+            // An engine that cannot be reached is reported by itself.
+            drop(send.send(space.unwrap_or(Ok(NO_SIZE))));
         });
         receive
     }
@@ -228,8 +237,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         let _socket = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
-        assert_ne!(bind_space(directory.path()), NO_SIZE);
-        assert_eq!([at("socket"), at("missing"), "/dev/null".into()].map(|path| bind_space(&path)), [NO_SIZE; 3]);
+        assert_ne!(bind_space(directory.path()).unwrap(), NO_SIZE);
+        for path in [at("socket"), at("missing"), "/dev/null".into()] {
+            assert_eq!(bind_space(&path), Ok(NO_SIZE), "{path:?}");
+        }
+        std::os::unix::fs::symlink("loop", at("loop")).unwrap();
+        assert!(bind_space(&at("loop")).unwrap_err().contains("symbolic links"));
     }
 
     #[test]
@@ -249,6 +262,9 @@ mod tests {
         let on_devices = |devices: Vec<u64>| Vec::from_iter(devices.into_iter().map(|one| disk("volume:/a", one, 9)));
         assert_eq!(without_redundant_binds(on_devices([vec![1; 100], vec![2]].concat())).len(), 2);
         assert_eq!(without_redundant_binds(on_devices((1..100).collect())).len(), DISKS_MAX);
+        let mut many = vec![Disk::new("volume:/nfs", "/nfs", Err("no response".into()), false); DISKS_MAX];
+        many.push(disk("volume:/srv", 1, 9));
+        assert_eq!(without_redundant_binds(many)[0].role, "volume:/srv");
     }
 
     #[tokio::test]
