@@ -225,7 +225,8 @@ fn a_restore_names_a_lost_fleets_snapshot_until_its_data_is_backed_up_again() {
         let (code, output) = run_on_terminal(server.command(&["volume", "restore", "shop_data"]), "y\n");
         let shown = output.split_once(QUESTION).unwrap().0;
         let snapshot = format!("latest snapshot is bb of {TIME}");
-        for part in ["warning: another fleet", snapshot.as_str(), "`remuda volume restore shop_data bb`"] {
+        let (condition, command) = ("restored it before this fleet's snapshot", "`remuda volume restore shop_data bb`");
+        for part in ["warning: another fleet", snapshot.as_str(), condition, command] {
             assert_eq!(shown.contains(part), has_warning, "{part}: {output}");
         }
         assert_eq!((code, &json_body(&server, "POST")["snapshot"]), (0, &json!("cc")), "{output}");

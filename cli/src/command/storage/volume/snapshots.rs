@@ -208,7 +208,8 @@ async fn warn_of_lost_fleet(volume: &str, chosen: &Snapshot, all: &[Snapshot], c
     let (id, time) = (short_id(&lost.id), time_and_age(&lost.time));
     errln!("warning: another fleet backed up {volume} before this one did; this fleet's snapshot may lack that data");
     errln!("  the other fleet's latest snapshot is {id} of {time}");
-    errln!("  if you never restored it, run `remuda volume restore {volume} {id}` with the same options");
+    errln!("  unless you had restored it before this fleet's snapshot was made, run this with the same options:");
+    errln!("  `remuda volume restore {volume} {id}`");
 }
 
 /// The latest snapshot of another fleet that made none after this fleet's first one. `all` is sorted by time.
