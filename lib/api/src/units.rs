@@ -79,7 +79,14 @@ fn sum_of_terms(mut text: &str) -> Option<Duration> {
         }
         let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
         let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-        sum_ns = sum_ns.checked_add(digits.checked_mul(unit_length(unit)?.as_nanos())? / scale)?;
+        let length = unit_length(unit)?;
+        let scaled_ns = digits.checked_mul(length.as_nanos())?;
+        // Earlier releases read only exact terms: whole seconds from hours up, and otherwise whole nanoseconds.
+        let step_ns = if length >= Duration::from_hours(1) { 1_000_000_000 } else { 1 };
+        if !scaled_ns.is_multiple_of(scale.checked_mul(step_ns)?) {
+            return None;
+        }
+        sum_ns = sum_ns.checked_add(scaled_ns / scale)?;
         if rest.is_empty() {
             return (sum_ns <= Duration::MAX.as_nanos()).then(|| Duration::from_nanos_u128(sum_ns));
         }
@@ -187,5 +194,9 @@ mod tests {
         ] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
+        assert_eq!(
+            ["1.001h 0.4s", "0.5ns", "1.001m"].map(|text| parse_duration(text).ok()),
+            [None, None, Some(Duration::from_millis(60_060))]
+        );
     }
 }
