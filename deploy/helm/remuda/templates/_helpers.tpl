@@ -81,7 +81,7 @@ Arguments: the root context, the component, its flag, and the annotation of the 
 {{- $installed := lookup "apps/v1" "DaemonSet" .Release.Namespace .Release.Name -}}
 {{- $flag := ternary "" (printf "--encryption=%s" .Values.encryption) (eq .Values.encryption "none") -}}
 {{- $to := include "remuda.encryptionIn" (append (.Values.extraArgs | default list) $flag) -}}
-{{- /* Versions up to 0.2.0 lack this annotation. They must be upgraded with none, which removes their keys. */ -}}
+{{- /* Versions up to 0.2.0 lack this annotation. They may go directly to none, which removes their keys. */ -}}
 {{- $removesOldKeys := and (eq $to "none") (not (dig "metadata" "annotations" "remuda.io/supports-transition" "" $installed)) -}}
 {{- range dig "spec" "template" "spec" "containers" list $installed -}}
 {{- $from := include "remuda.encryptionIn" (.args | default list) -}}
