@@ -153,7 +153,7 @@ fn bind_space(path: &Path) -> Result<[u64; 5], String> {
             statvfs(path).is_ok_and(|fs| fs.flags().contains(FsFlags::ST_RDONLY))
         }
         Ok(_) => true,
-        Err(error) => error.kind() == ErrorKind::NotFound,
+        Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
     };
     if has_no_size { Ok(NO_SIZE) } else { remuda_sys::machine::disk_space(path) }
 }
@@ -238,7 +238,7 @@ mod tests {
         let at = |name: &str| directory.path().join(name);
         let _socket = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
         assert_ne!(bind_space(directory.path()).unwrap(), NO_SIZE);
-        for path in [at("socket"), at("missing"), "/dev/null".into()] {
+        for path in [at("socket"), at("missing"), at("socket/below"), "/dev/null".into()] {
             assert_eq!(bind_space(&path), Ok(NO_SIZE), "{path:?}");
         }
         std::os::unix::fs::symlink("loop", at("loop")).unwrap();
