@@ -81,7 +81,7 @@ fn sum_of_terms(mut text: &str) -> Option<Duration> {
         let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
         let length = unit_length(unit)?;
         let scaled_ns = digits.checked_mul(length.as_nanos())?;
-        // Earlier releases read only exact terms: whole seconds from hours up, and otherwise whole nanoseconds.
+        // Servers of every release must read the term, so it must be exact: in seconds from hours up, else in ns.
         let step_ns = if length >= Duration::from_hours(1) { 1_000_000_000 } else { 1 };
         if !scaled_ns.is_multiple_of(scale.checked_mul(step_ns)?) {
             return None;
