@@ -26,6 +26,7 @@ mod service;
 mod sidekicks;
 mod traffic;
 pub mod volumes;
+mod waking;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -113,8 +114,8 @@ pub fn unconfirmed(state: &State, spec: &StackSpec) -> Vec<FieldError> {
 pub fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let powers = powers(state, spec).into_iter().map(|(service, use_)| format!("service {service} {}", use_.words));
     let unused = spec.services.iter().filter_map(|(name, service)| program::unused(state, name, service));
-    let others =
-        [crate::encryption::warnings, policy::warnings, balance::warnings].map(|warnings| warnings(state, spec));
+    let others = [crate::encryption::warnings, policy::warnings, balance::warnings, waking::warnings]
+        .map(|warnings| warnings(state, spec));
     powers.chain(unused).chain(others.concat()).collect()
 }
 

@@ -1,0 +1,51 @@
+//! Warnings for a service with `idle`: the clients that wake it unexpectedly, and those that cannot wake it.
+
+use remuda_api::policy::PolicyMode;
+use remuda_api::spec::{ServiceSpec, StackSpec};
+
+use super::shown;
+use crate::state::State;
+
+pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
+    let of = |(name, service): (&String, &ServiceSpec)| {
+        let denies_clients = service.policy.ingress.is_some() && service.policy.mode == PolicyMode::Enforce;
+        let is_published = service.ports.iter().any(|port| port.published.is_some() || port.auto_publish);
+        let lines = [
+            denies_clients.then_some("a client that its policy denies cannot connect, but can still wake it"),
+            (is_published && state.fleet.prefix6.is_some())
+                .then_some("a host's own processes wake it only over IPv4, so point a proxy on a host at 127.0.0.1"),
+        ];
+        Vec::from_iter(lines.into_iter().flatten().map(|line| format!("service {}: {line}", shown(name))))
+    };
+    spec.services.iter().filter(|(_, service)| service.idle_ms.is_some()).flat_map(of).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use remuda_api::spec::PortSpec;
+
+    use super::*;
+
+    #[test]
+    fn only_an_idle_service_with_an_enforced_policy_or_an_ipv6_port_gets_a_warning() {
+        let lines = |state: &State, service: &ServiceSpec| {
+            let mut spec = StackSpec::default();
+            spec.services.insert("web".into(), service.clone());
+            let all = super::super::warnings(state, &spec);
+            ["policy denies", "only over IPv4"].map(|part| all.iter().any(|line| line.contains(part)))
+        };
+        let (ipv4, mut ipv6) = (State::default(), State::default());
+        Arc::make_mut(&mut ipv6.fleet).prefix6 = Some("fd00::/96".parse().unwrap());
+        let mut web = ServiceSpec { idle_ms: Some(60_000), ..ServiceSpec::default() };
+        assert_eq!(lines(&ipv6, &web), [false, false]);
+        web.ports.push(PortSpec { target: 80, published: Some(8080), ..PortSpec::default() });
+        web.policy.ingress = Some(Vec::new());
+        assert_eq!([lines(&ipv4, &web), lines(&ipv6, &web)], [[true, false], [true, true]]);
+        web.policy.mode = PolicyMode::Audit;
+        assert_eq!(lines(&ipv6, &web), [false, true]);
+        (web.policy.mode, web.idle_ms) = (PolicyMode::Enforce, None);
+        assert_eq!(lines(&ipv6, &web), [false, false]);
+    }
+}
