@@ -49,7 +49,13 @@ pub(super) async fn start(name: &str) -> Result<(), KernelError> {
     };
     let outcome = tokio::select! {
         ready = timeout(TIMEOUT, ready) => match ready {
-            Ok(()) => return Ok(()),
+            Ok(()) => {
+                tracing::warn!(
+                    "the kernel has no WireGuard, so {PROGRAM} runs {name}; in rare cases, a change of keys can then \
+                     stop the traffic to a host for 15 seconds"
+                );
+                return Ok(());
+            }
             Err(_) => "did not open its control socket".to_owned(),
         },
         status = child.wait() => format!("ended with {}", status.attempt(|| format!("wait for {PROGRAM}"))?),
