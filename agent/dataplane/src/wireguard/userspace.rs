@@ -51,8 +51,8 @@ pub(super) async fn start(name: &str) -> Result<(), KernelError> {
         ready = timeout(TIMEOUT, ready) => match ready {
             Ok(()) => {
                 tracing::warn!(
-                    "the kernel has no WireGuard, so {PROGRAM} runs {name}; in rare cases, a change of keys can then \
-                     stop the traffic to a host for 15 seconds"
+                    "the kernel has no WireGuard, so {PROGRAM} runs {name}; in rare cases, new keys can then stop \
+                     the traffic to a host for 15 seconds, so prefer a kernel with the module `wireguard`"
                 );
                 return Ok(());
             }

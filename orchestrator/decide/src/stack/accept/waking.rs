@@ -8,12 +8,13 @@ use crate::state::State;
 
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let of = |(name, service): (&String, &ServiceSpec)| {
-        let denies_clients = service.policy.ingress.is_some() && service.policy.mode == PolicyMode::Enforce;
+        let is_enforced = [state.fleet.settings.policy_mode, service.policy.mode] == [PolicyMode::Enforce; 2];
+        let denies_clients = is_enforced && service.policy.ingress.is_some();
         let is_published = service.ports.iter().any(|port| port.published.is_some() || port.auto_publish);
         let lines = [
-            denies_clients.then_some("a client that its policy denies cannot connect, but can still wake it"),
+            denies_clients.then_some("a client that network policy denies cannot connect, but can still wake the service"),
             (is_published && state.fleet.prefix6.is_some())
-                .then_some("a host's own processes wake it only over IPv4, so point a proxy on a host at 127.0.0.1"),
+                .then_some("a host's own processes wake it only over IPv4, so give a proxy on a host an IPv4 address to connect to"),
         ];
         Vec::from_iter(lines.into_iter().flatten().map(|line| format!("service {}: {line}", shown(name))))
     };
@@ -43,6 +44,9 @@ mod tests {
         web.ports.push(PortSpec { target: 80, published: Some(8080), ..PortSpec::default() });
         web.policy.ingress = Some(Vec::new());
         assert_eq!([lines(&ipv4, &web), lines(&ipv6, &web)], [[true, false], [true, true]]);
+        let mut audited = State::default();
+        Arc::make_mut(&mut audited.fleet).settings.policy_mode = PolicyMode::Audit;
+        assert_eq!(lines(&audited, &web), [false, false]);
         web.policy.mode = PolicyMode::Audit;
         assert_eq!(lines(&ipv6, &web), [false, true]);
         (web.policy.mode, web.idle_ms) = (PolicyMode::Enforce, None);
