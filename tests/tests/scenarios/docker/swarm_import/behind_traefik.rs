@@ -139,7 +139,8 @@ fn stacks_move_one_at_a_time_and_the_other_sites_lose_no_request() -> Result<()>
 }
 
 fn a_site_that_stops_answering_fails_its_import(cluster: &Cluster) -> Result<()> {
-    let progress = cluster.rejected(&["--timeout", "20s", "odd"])?;
+    // The timeout shortens the final check, but it also limits every step, and Swarm takes about 15 s to stop a service.
+    let progress = cluster.rejected(&["--timeout", "45s", "odd"])?;
     ensure!(progress.contains("http://odd.test/ at") && progress.contains("import --undo odd"), "{progress}");
     cluster.import(&["--undo", "odd"])?;
     // The undo has returned the service to its stack.
