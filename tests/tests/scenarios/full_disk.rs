@@ -58,7 +58,15 @@ fn check(fleet: &Fleet, runs: &str) -> Result<()> {
     container(fleet, "new", "h1", "running")?;
     resolves_to(fleet, "tasks.new.late", 1)?;
 
-    netns::output(&fleet.netns(text(&db, "name"))?, &["ip", "link", "del", "eth0"])?;
+    // If the interface vanishes while the agent inspects it, the agent replaces it without a write. Delete it again then.
+    let namespace = fleet.netns(text(&db, "name"))?;
+    fleet.wait("db on h2 stays without its interface", |all| {
+        let has_failed = all.iter().any(|c| c["name"] == db["name"] && c["state"] == "failed");
+        if !has_failed {
+            drop(netns::output(&namespace, &["ip", "link", "del", "eth0"]));
+        }
+        has_failed.then_some(())
+    })?;
     assert_eq!(disconnected(fleet, "db")?["pid"], db["pid"]);
     resolves_to(fleet, "tasks.db.app", 1)?;
 
