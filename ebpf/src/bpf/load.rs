@@ -3,6 +3,7 @@
 use crate::bpf::{
     maps::{LAZY, Maps},
     open::add,
+    pointer::opaque,
 };
 use aya_ebpf::{
     bindings::BPF_NOEXIST,
@@ -64,12 +65,13 @@ pub extern "C" fn adaptive_hash(list_base: u32, list_count: u32, ports_be: u32, 
     hash_of(draw.choice.result(), list_count, seed).unwrap_or(random)
 }
 
-/// Returns 0 if the choice is complete. VERIFIER: a global function, so the loop that calls it has one path.
+/// Returns 0 if the choice is complete. VERIFIER: a global function, so the loop that calls it has one path. It may use
+/// 32 bytes of stack: with the log on, its three callers in `connect6` take the other 480.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn consider_backend(draw: *mut Draw, index: u32) -> u32 {
     // SAFETY: the caller's stack. VERIFIER: the kernel requires the test for null, which LLVM knows to be needless.
-    let Some(draw) = (unsafe { black_box(draw).as_mut() }) else { return 0 };
+    let Some(draw) = (unsafe { opaque(draw).as_mut() }) else { return 0 };
     let position = candidate(draw.start, index, draw.list_count).filter(|_| index < draw.list_count);
     let Some(position) = position else { return 0 };
     let Some(id) = Maps.list_member(draw.list_base.wrapping_add(position)) else { return 0 };
@@ -77,11 +79,13 @@ extern "C" fn consider_backend(draw: *mut Draw, index: u32) -> u32 {
     if weight.group != draw.group {
         return 1;
     }
+    // VERIFIER: before the calls below, so that one word is kept on the stack instead of three.
+    let weight = weight.at(draw.now_ns);
     // SAFETY: aligned words, copied at once.
     let open = unsafe { LOADS.get(id) }.map_or(0, |load| open_requests(load.open, draw.now_ns));
     // A backend that this host avoids has no open requests, which must not make it the least busy.
     let highest = WEIGHT_FULL - u32::from(draw.ejects != 0 && is_avoided(draw, id));
-    u32::from(draw.choice.consider(position, weight.at(draw.now_ns).min(highest), open))
+    u32::from(draw.choice.consider(position, weight.min(highest), open))
 }
 
 #[inline(always)]

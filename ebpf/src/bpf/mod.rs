@@ -19,6 +19,7 @@ pub mod native;
 pub mod netpolicy;
 pub mod open;
 pub mod outcomes;
+pub mod pointer;
 pub mod policy_cache;
 pub mod pop6;
 pub mod remembered;

@@ -12,6 +12,7 @@ use crate::bpf::{
     log,
     maps::{DIALLED6, Maps, NETNS, PEER, REV, SEEN, count},
     open::count_open,
+    pointer::opaque,
 };
 use aya_ebpf::{
     EbpfContext,
@@ -170,15 +171,6 @@ fn choose6(e: &SocketEndpoint, to: Destination, proto: u8) -> (u32, To) {
         _ => To::Leave,
     };
     (meant_be, chosen)
-}
-
-/// [`black_box`] for a pointer, without a slot on the stack.
-#[inline(always)]
-fn opaque<T>(pointer: *mut T) -> *mut T {
-    let mut address = pointer.expose_provenance();
-    // SAFETY: changes nothing.
-    unsafe { core::arch::asm!("{0} = {0}", inout(reg) address, options(nostack)) };
-    core::ptr::with_exposed_provenance_mut(address)
 }
 
 /// Returns the variant of the result.
