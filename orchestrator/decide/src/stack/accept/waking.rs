@@ -6,15 +6,18 @@ use remuda_api::spec::{ServiceSpec, StackSpec};
 use super::shown;
 use crate::state::State;
 
+const DENIED_CLIENTS: &str = "a client that network policy denies cannot connect, but can still wake the service";
+const ONLY_IPV4: &str =
+    "a host's own processes wake it only over IPv4, so give a proxy on a host an IPv4 address to connect to";
+
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let of = |(name, service): (&String, &ServiceSpec)| {
         let is_enforced = [state.fleet.settings.policy_mode, service.policy.mode] == [PolicyMode::Enforce; 2];
         let denies_clients = is_enforced && service.policy.ingress.is_some();
         let is_published = service.ports.iter().any(|port| port.published.is_some() || port.auto_publish);
         let lines = [
-            denies_clients.then_some("a client that network policy denies cannot connect, but can still wake the service"),
-            (is_published && state.fleet.prefix6.is_some())
-                .then_some("a host's own processes wake it only over IPv4, so give a proxy on a host an IPv4 address to connect to"),
+            denies_clients.then_some(DENIED_CLIENTS),
+            (is_published && state.fleet.prefix6.is_some()).then_some(ONLY_IPV4),
         ];
         Vec::from_iter(lines.into_iter().flatten().map(|line| format!("service {}: {line}", shown(name))))
     };
