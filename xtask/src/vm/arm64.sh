@@ -47,26 +47,33 @@ make_network() {
 
 two_hosts_are_ready() { [ "$(remuda hosts -o json | grep -c '"state": "ready"')" = 2 ]; }
 
+# The programs differ with --bpf-log, so only one host has it.
 start_fleet() {
     on h1 remuda server --name h1 --ipv6-prefix auto --xdp generic --docker none >/tmp/h1.log 2>&1 &
     export REMUDA_API=https://192.0.2.1:8443
     retry remuda hosts
     remuda swarm join-token --quiet worker >/tmp/token
     on h2 remuda agent --name h2 --server 192.0.2.1:8443 --token-file /tmp/token --data-dir /var/lib/h2 \
-        --xdp generic --docker none >/tmp/h2.log 2>&1 &
+        --xdp generic --docker none --bpf-log >/tmp/h2.log 2>&1 &
     retry two_hosts_are_ready
 }
 
 # Of `sock_handshake`, only the link is pinned.
-is_loaded() { [ "$(find /sys/fs/bpf/remuda -name "$1" | cut -d / -f 6 | sort -u | wc -l)" = 2 ]; }
+hosts_with() { [ "$(find /sys/fs/bpf/remuda -name "$1" | cut -d / -f 6 | sort -u | wc -l)" = "$2" ]; }
 
-# An agent loads a program only if a feature needs it: IPv6, XDP, native routing, network policy or ejection.
+# Waits until $1 hosts have loaded each program whose name meets the awk condition $2.
+wait_for_programs() {
+    for program in $(awk "\$1 == \"6.1\" && $2 {print \$2}" /verified.txt); do
+        retry hosts_with "$program" "$1"
+        echo "loaded on $1 of 2 hosts: $program"
+    done
+}
+
+# An agent loads a program only if a feature needs it. The service and the hosts' flags turn on the other features.
 check_programs() {
     remuda env set routing=native isolation=stack
-    for program in $(awk '$1 == "6.1" {print $2}' /verified.txt); do
-        retry is_loaded "$program"
-        echo "loaded on both hosts: $program"
-    done
+    wait_for_programs 1 '$2 ~ /^log_/'
+    wait_for_programs 2 '$2 !~ /^(log|wireguard)_/'
 }
 
 deploy() {
@@ -100,6 +107,7 @@ check_traffic() {
 check_encryption() {
     remuda env set routing=vxlan
     remuda env set encryption=wireguard
+    wait_for_programs 2 '$2 ~ /^wireguard_/'
     on h1 /bin/ip -d link show type wireguard | grep wireguard
     check_traffic
 }
