@@ -38,6 +38,7 @@ const USERS: &[(&[&str], Users)] = &[
     (&["tests/tests/kubernetes/*.rs"], &[&[Kubernetes]]),
     (&["tests/tests/packets/verified.txt"], &[KERNELS, &[Network, Verifier, Arm64]]),
     (&["tests/tests/packets/main.rs", "tests/tests/packets/load"], &[KERNELS, &[Network, Verifier]]),
+    (&["tests/tests/packets/log.rs"], &[KERNELS, &[Network, Verifier]]),
     (&["tests/tests/packets/*.rs", "tests/tests/net/"], &[KERNELS, &[Network]]),
     (&["tests/tests/engine/"], &[&[Network]]),
     (&["tests/tests/package/", "vagrant/"], &[&[Package, Guest]]),

@@ -1,6 +1,6 @@
 //! The steps of the release check.
 
-use crate::test::Group;
+use crate::test::{Group, VERIFIER_TESTS};
 use clap::ValueEnum;
 use std::fmt;
 
@@ -109,7 +109,7 @@ impl Step {
             Step::Advisories => "check --disable-fetch advisories".into(),
             Step::Api => "xtask api-check".into(),
             Step::Compat => "xtask test unit -- compat::".into(),
-            Step::Verifier => "xtask test vm -- load::no_program_costs_the_verifier".into(),
+            Step::Verifier => format!("xtask test vm -- {}", VERIFIER_TESTS.join(" ")),
             Step::Dist => "xtask dist".into(),
             Step::Package => "xtask test --full --skip guest:: package".into(),
             Step::Guest => "xtask test --full package -- guest::".into(),

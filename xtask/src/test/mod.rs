@@ -28,7 +28,7 @@ pub use group::Group;
 #[cfg(feature = "bench")]
 pub use plan::FULL_ENV;
 use plan::Selection;
-pub use plan::{BINARY_ENV, DEB_ENV, IMAGE_ENV, RPM_ENV};
+pub use plan::{BINARY_ENV, DEB_ENV, IMAGE_ENV, RPM_ENV, VERIFIER_TESTS};
 use pool::Concurrency;
 use report::Report;
 use std::num::NonZeroUsize;

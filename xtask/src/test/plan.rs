@@ -37,7 +37,7 @@ const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
 /// The package test that boots Debian 13 in QEMU.
 const GUEST_TEST: &str = "guest::debian_13_";
 /// The packet tests that load every eBPF program: as usual, for a kernel without BTF, and with the log on.
-const VERIFIER_TESTS: [&str; 3] =
+pub const VERIFIER_TESTS: [&str; 3] =
     ["load::no_program_costs_the_verifier", "load::every_program_loads", "log::with_the_log_on_every_program_loads"];
 /// The scenarios that need IPVS.
 const IPVS_TESTS: &str = "docker::swarm_import::mesh::";
