@@ -1,6 +1,6 @@
 //! Warnings for a service with `idle`: the clients that wake it unexpectedly, and those that cannot wake it.
 
-use remuda_api::policy::PolicyMode;
+use remuda_api::policy::{Action, PolicyMode};
 use remuda_api::spec::{ServiceSpec, StackSpec};
 
 use super::shown;
@@ -11,9 +11,13 @@ const ONLY_IPV4: &str =
     "a host's own processes wake it only over IPv4, so give a proxy on a host an IPv4 address to connect to";
 
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
+    let is_enforced = state.fleet.settings.policy_mode == PolicyMode::Enforce;
+    let environment_denies = state.fleet.policy.as_deref().is_some_and(|policy| {
+        policy.default_action == Action::Deny || policy.rules.iter().any(|rule| rule.action == Action::Deny)
+    });
     let of = |(name, service): (&String, &ServiceSpec)| {
-        let is_enforced = [state.fleet.settings.policy_mode, service.policy.mode] == [PolicyMode::Enforce; 2];
-        let denies_clients = is_enforced && service.policy.ingress.is_some();
+        let service_denies = service.policy.mode == PolicyMode::Enforce && service.policy.ingress.is_some();
+        let denies_clients = is_enforced && (environment_denies || service_denies);
         let is_published = service.ports.iter().any(|port| port.published.is_some() || port.auto_publish);
         let lines = [
             denies_clients.then_some(DENIED_CLIENTS),
@@ -54,5 +58,21 @@ mod tests {
         assert_eq!(lines(&ipv6, &web), [false, true]);
         (web.policy.mode, web.idle_ms) = (PolicyMode::Enforce, None);
         assert_eq!(lines(&ipv6, &web), [false, false]);
+    }
+
+    #[test]
+    fn an_environment_policy_that_denies_connections_warns_for_a_service_without_rules() {
+        let warns = |policy: &str, mode| {
+            let (mut state, mut spec) = (State::default(), StackSpec::default());
+            let fleet = Arc::make_mut(&mut state.fleet);
+            (fleet.policy, fleet.settings.policy_mode) = (serde_json::from_str(policy).unwrap(), mode);
+            spec.services.insert("web".into(), ServiceSpec { idle_ms: Some(60_000), ..ServiceSpec::default() });
+            warnings(&state, &spec) == [format!("service {}: {DENIED_CLIENTS}", shown("web"))]
+        };
+        let by_default = r#"{"default_action": "deny"}"#;
+        assert!(warns(by_default, PolicyMode::Enforce));
+        assert!(warns(r#"{"rules": [{"within": "stack", "action": "deny"}]}"#, PolicyMode::Enforce));
+        assert!(!warns(r#"{"rules": [{"within": "stack", "action": "allow"}]}"#, PolicyMode::Enforce));
+        assert!(!warns(by_default, PolicyMode::Audit));
     }
 }
