@@ -141,7 +141,6 @@ impl<W: Width> Lookup<W> {
 pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Lookup<W>) -> Served<W> {
     let Lookup { flow, client, frontend_id, client_rate, owner, is_confirmed } = lookup;
     let now = t.cached_tick();
-    let opens = client.opens(flow);
     if *is_confirmed {
         // Whatever has become of the entry meanwhile: a reply may have written back what it read before.
         let found = remembered(t, host, flow, client, now, true);
@@ -159,15 +158,14 @@ pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Loo
             return Served::by(To { client_port_be: place.port_be, ..*owner });
         }
     }
-    if !opens {
-        let found = remembered(t, host, flow, client, now, false);
-        if found.ip_be != W::NONE {
-            t.count(Counter::SecondChance);
-            return Served::by(found);
-        }
-        if client.sockets == Sockets::Unasked && is_question(t, flow, *frontend_id, owner, client) {
-            return Served { is_open_question: true, ..Served::by(To::NOBODY) };
-        }
+    let found = remembered(t, host, flow, client, now, false);
+    if found.ip_be != W::NONE {
+        t.count(Counter::SecondChance);
+        return Served::by(found);
+    }
+    let opens = client.opens(flow);
+    if !opens && client.sockets == Sockets::Unasked && is_question(t, flow, *frontend_id, owner, client) {
+        return Served { is_open_question: true, ..Served::by(To::NOBODY) };
     }
     if client.has_others || owner.ip_be == W::NONE {
         return Served::by(To::NOBODY);
@@ -301,6 +299,10 @@ pub(crate) fn proves<W: Width>(
 ) -> bool {
     if flow.ip.proto != PROTO_TCP {
         return now.wrapping_sub(entry.last_seen_tick) as i32 <= PROVES_TICKS as i32;
+    }
+    if client.opens(flow) {
+        // A second local backend would take the index, and reset the connection if the client chose this one.
+        return state::has_just_answered(entry, now);
     }
     if state::is(entry.state, FlowState::New) {
         return state::acknowledges(entry, client.segment);

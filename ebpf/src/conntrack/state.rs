@@ -103,6 +103,14 @@ pub fn waits_in_vain<A: Copy>(entry: &Conntrack<A>, segment: Segment, now: u32) 
 /// Linux asks again after 1 s and 3 s: the third SYN.
 const UNANSWERED_TICKS: i32 = 2;
 
+/// Whether the client may be about to accept the backend's SYN-ACK.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+pub(crate) fn has_just_answered<A: Copy>(entry: &Conntrack<A>, now: u32) -> bool {
+    is(entry.state, New) & (entry.syn_ack != 0) & (now.wrapping_sub(entry.created_tick) as i32 <= ANSWERED_TICKS)
+}
+/// Covers the first two retransmissions of a SYN. Later ones can leave a backend that has stopped answering.
+const ANSWERED_TICKS: i32 = 4;
+
 /// The state of a connection to a VIP after a segment from its client.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn of_client(state: u32, proto: u8, flags: u8) -> u32 {

@@ -421,6 +421,38 @@ fn a_handshake_belongs_to_the_backend_whose_syn_ack_is_acknowledged() {
     d.arrives(later.bytes()).counters(served);
 }
 
+/// The backend's SYN-ACK and the client's retransmitted SYN cross, so the client acknowledges that backend.
+#[test]
+fn a_retransmitted_syn_stays_with_the_local_backend_that_has_answered() {
+    for previous in [[0; 3], [3, 0, 0]] {
+        let mut d = Datapath::load();
+        let c1 = d.at.c1;
+        d.arrives(client(H1, SYN));
+        d.from(c1, tcp(C1, 80, OUTSIDE, CLIENT_PORT).flags(SYN_ACK).numbers(FIRST, 2));
+        moved(&mut d, ON_C2, previous);
+        let stays = [Counter::SecondChance, Counter::PublishedLocal, Counter::Delivered];
+        d.arrives(client(H1, SYN)).verdict(REDIRECTED).packet(at(C1, SYN)).counters(stays);
+        d.arrives(client(H1, ACK).numbers(2, FIRST + 1)).packet(at(C1, ACK).numbers(2, FIRST + 1)).counters(stays);
+        // The next connection from that port is the new owner's.
+        d.arrives(client(H1, SYN)).verdict(REDIRECTED).packet(at(C2, SYN));
+    }
+}
+
+#[test]
+fn a_retransmitted_syn_leaves_a_local_backend_that_has_not_answered_or_did_so_long_ago() {
+    for has_answered in [false, true] {
+        let mut d = Datapath::load();
+        d.arrives(client(H1, SYN)).packet(at(C1, SYN));
+        if has_answered {
+            let c1 = d.at.c1;
+            d.from(c1, tcp(C1, 80, OUTSIDE, CLIENT_PORT).flags(SYN_ACK).numbers(FIRST, 2));
+            d.age(7).unwrap();
+        }
+        moved(&mut d, ON_C2, [0; 3]);
+        d.arrives(client(H1, SYN)).verdict(REDIRECTED).packet(at(C2, SYN));
+    }
+}
+
 #[test]
 fn a_connected_udp_socket_proves_its_flow_and_one_that_serves_anybody_does_not() {
     let mut d = Datapath::load();
