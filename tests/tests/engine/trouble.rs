@@ -133,6 +133,24 @@ async fn a_container_that_the_engine_cannot_remove_is_told_until_it_can() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_stop_is_no_longer_reported_once_the_container_is_removed() -> Result<()> {
+    let mut engine = Engine::start(Options { live_restore: true, ..Options::default() })?;
+    let host = Host::of(&engine)?;
+    let runtimes = host.runtimes().await?;
+    run(&runtimes, spec("web-1", &["sleep", "1000"])).await?;
+    engine.kill()?;
+    stop(&runtimes, "web-1", "TERM", 1000).await?;
+    let is_reported = || host.problems.get("stop web-1").is_some();
+    remuda_lab::wait_until("the failed stop is reported", LIMIT, is_reported)?;
+    // The removal cancels the stop, which is still retrying.
+    runtimes.apply(&Action::RemoveUnit("web-1".into())).await?;
+    engine.run()?;
+    until(&runtimes, "web-1", |unit| unit.is_none()).await?;
+    assert_eq!(host.problems.get("stop web-1"), None);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_missing_is_named() -> Result<()> {
     let engine = shared().await?;
     let host = Host::of(&engine)?;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bollard::query_parameters::{KillContainerOptions, RemoveContainerOptions};
+use remuda_sys::problems::Problems;
 
 use super::container::Container;
 use super::engine::EngineError;
@@ -65,6 +66,7 @@ impl Job {
         let own = self.record().and_then(|record| record.unit).map(|unit| unit.stop_signal).unwrap_or_default();
         let signal = [signal, own, "SIGTERM".into()].into_iter().find(|signal| !signal.is_empty()).unwrap_or_default();
         let grace_over = Instant::now() + grace;
+        let problem = JobProblem { problems: &self.shared.problems, subject: format!("stop {}", self.spec.name) };
         let mut backoff = RETRY;
         while let Some(unit) = self.record().and_then(|record| record.unit).filter(|unit| unit.is_running()) {
             let left = grace_over.saturating_duration_since(Instant::now());
@@ -76,13 +78,12 @@ impl Job {
                 Ok(()) if self.has_ended_within(patience).await => break,
                 Ok(()) => {}
                 Err(error) => {
-                    self.shared.problems.set(&self.about("stop"), error.to_string());
+                    problem.set(&error);
                     let pause = if left.is_zero() { backoff.next_delay() } else { backoff.next_delay().min(left) };
                     self.has_ended_within(pause).await;
                 }
             }
         }
-        self.shared.problems.clear(&self.about("stop"));
         Ok(())
     }
 
@@ -140,12 +141,13 @@ impl Job {
         }
         self.stop_pre_start().await;
         self.save_log().await;
+        let problem = JobProblem { problems: &self.shared.problems, subject: removal_of(&self.spec.name) };
         let mut backoff = RETRY;
         while let Err(error) = self.remove_once().await {
-            self.shared.problems.set(&removal_of(&self.spec.name), error.to_string());
+            problem.set(&error);
             tokio::time::sleep(backoff.next_delay()).await;
         }
-        self.shared.problems.clear(&removal_of(&self.spec.name));
+        drop(problem);
         self.shared.table.forget(&self.spec.name);
         Ok(())
     }
@@ -181,9 +183,23 @@ impl Job {
     pub(super) fn record(&self) -> Option<Record> {
         self.shared.table.get(&self.spec.name)
     }
+}
 
-    fn about(&self, what: &str) -> String {
-        format!("{what} {}", self.spec.name)
+/// A problem of the host that ends with its job, also if a later job for the container cancels that one.
+struct JobProblem<'a> {
+    problems: &'a Problems,
+    subject: String,
+}
+
+impl JobProblem<'_> {
+    fn set(&self, error: &EngineError) {
+        self.problems.set(&self.subject, error.to_string());
+    }
+}
+
+impl Drop for JobProblem<'_> {
+    fn drop(&mut self) {
+        self.problems.clear(&self.subject);
     }
 }
 
