@@ -233,7 +233,11 @@ impl Reconciler {
     async fn audit(&self, audit: &mut Audit) -> Look {
         let slice = self.parts.dataplane().with(|kernel| kernel.audit()).await;
         let (differing, is_more) = match slice {
-            Some(Ok(slice)) => slice,
+            Some(Ok((differing, true))) => (differing, true),
+            Some(Ok((differing, false))) => {
+                self.parts.problems.clear("audit");
+                (differing, false)
+            }
             Some(Err(error)) => {
                 self.parts.problems.set("audit", error.to_string());
                 (Vec::new(), false)
