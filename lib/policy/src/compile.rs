@@ -87,7 +87,7 @@ impl Model<'_> {
     /// Whether any connection can be denied.
     pub fn is_restricted(&self) -> bool {
         networks::are_separate(self)
-            || self.environment.is_some_and(environment::denies)
+            || self.environment.is_some_and(EnvironmentPolicy::denies_any)
             || self.workloads.iter().any(Workload::has_rules)
     }
 }

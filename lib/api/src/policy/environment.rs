@@ -39,6 +39,14 @@ pub struct EnvironmentPolicy {
     pub rules: Vec<EnvironmentRule>,
 }
 
+impl EnvironmentPolicy {
+    /// Whether the default action or any rule denies connections. For Remuda's own crates.
+    #[doc(hidden)]
+    pub fn denies_any(&self) -> bool {
+        self.default_action == Action::Deny || self.rules.iter().any(|rule| rule.action == Action::Deny)
+    }
+}
+
 /// A rule has exactly one of `within`, `between`, or `from` with `to`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

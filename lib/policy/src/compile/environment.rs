@@ -10,12 +10,8 @@ use super::names::{ENVIRONMENT_DEFAULT, environment_rule_name};
 use super::{Catalog, Priority, Sets, Workload, policy, rule};
 use crate::check::selected_service;
 
-pub(super) fn denies(policy: &EnvironmentPolicy) -> bool {
-    policy.default_action == Action::Deny || policy.rules.iter().any(|rule| rule.action == Action::Deny)
-}
-
 pub(super) fn policies(source: &EnvironmentPolicy, catalog: &Catalog<'_>, sets: &mut Sets) -> Vec<Policy> {
-    if !denies(source) {
+    if !source.denies_any() {
         return Vec::new();
     }
     let subject_sets =

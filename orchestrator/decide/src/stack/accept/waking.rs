@@ -1,6 +1,6 @@
 //! Warnings for a service with `idle`: the clients that wake it unexpectedly, and those that cannot wake it.
 
-use remuda_api::policy::{Action, PolicyMode};
+use remuda_api::policy::{EnvironmentPolicy, PolicyMode};
 use remuda_api::spec::{ServiceSpec, StackSpec};
 
 use super::shown;
@@ -12,9 +12,7 @@ const ONLY_IPV4: &str =
 
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let is_enforced = state.fleet.settings.policy_mode == PolicyMode::Enforce;
-    let environment_denies = state.fleet.policy.as_deref().is_some_and(|policy| {
-        policy.default_action == Action::Deny || policy.rules.iter().any(|rule| rule.action == Action::Deny)
-    });
+    let environment_denies = state.fleet.policy.as_deref().is_some_and(EnvironmentPolicy::denies_any);
     let of = |(name, service): (&String, &ServiceSpec)| {
         let service_denies = service.policy.mode == PolicyMode::Enforce && service.policy.ingress.is_some();
         let denies_clients = is_enforced && (environment_denies || service_denies);
