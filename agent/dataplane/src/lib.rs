@@ -158,7 +158,8 @@ pub struct Kernel {
 }
 
 impl Kernel {
-    /// Loads the programs, adopting the maps and links of an agent before this one. No packet is lost in between.
+    /// Loads the programs, adopting the maps and links of an agent before this one. No packet is lost in between,
+    /// unless the conntrack tables must be replaced: a handshake at that moment can need a retransmission.
     ///
     /// Errors if the machine cannot run the programs, or if pinned maps of another layout are in use.
     pub async fn open(options: KernelOptions) -> Result<Kernel, KernelError> {

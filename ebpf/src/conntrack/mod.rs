@@ -163,6 +163,7 @@ pub(crate) fn look_up<W: Width, T: TablesOf<W>>(t: &T, host: &Host, lookup: &Loo
         t.count(Counter::SecondChance);
         return Served::by(found);
     }
+    // VERIFIER: if `opens` is computed at the top, `track_flow_v6` exceeds the stack limit on Linux 6.1.
     let opens = client.opens(flow);
     if !opens && client.sockets == Sockets::Unasked && is_question(t, flow, *frontend_id, owner, client) {
         return Served { is_open_question: true, ..Served::by(To::NOBODY) };
