@@ -89,7 +89,7 @@ fn host(options: &Options, underlay: &Underlay, dir: &Path, index: usize) -> Hos
     if options.source == Source::File {
         argv.extend(["--assignment".into(), assignment_path(&data_dir).display().to_string()]);
     }
-    argv.extend(host_args(&data_dir, &name, &underlay_ip));
+    argv.extend(host_args(options, &data_dir, &name, &underlay_ip));
     let docker = (options.runtime == Runtime::Docker).then(|| data_dir.join(SOCKET));
     argv.extend(engine_args(docker.as_deref()));
     argv.extend(["--xdp".into(), options.xdp.name().into()]);
@@ -118,11 +118,11 @@ fn engine_args(socket: Option<&Path>) -> [String; 2] {
 }
 
 /// What agent and server are both told about the host they run on.
-fn host_args(data_dir: &Path, name: &str, underlay_ip: &str) -> Vec<String> {
+fn host_args(options: &Options, data_dir: &Path, name: &str, underlay_ip: &str) -> Vec<String> {
     let data_dir = data_dir.display().to_string();
     let words = ["--data-dir", &data_dir, "--name", name, "--uplink", "eth0", "--advertise", underlay_ip];
-    // Up to 50 hosts share one kernel.
-    words.into_iter().chain(["--ring-arena", "8M", "--conntrack-max", "16384"]).map(str::to_owned).collect()
+    let sizes = (!options.has_default_maps).then_some(["--ring-arena", "8M", "--conntrack-max", "16384"]);
+    words.into_iter().chain(sizes.into_iter().flatten()).map(str::to_owned).collect()
 }
 
 pub(crate) fn assignment_path(data_dir: &Path) -> PathBuf {
@@ -196,7 +196,7 @@ fn still_runs(host: &Host) -> Result<()> {
 fn start_with_server(state: &mut State, options: &Options) -> Result<Instant> {
     let first = state.hosts.first_mut().context("a lab has hosts")?;
     let mut argv = vec![options.remuda.display().to_string(), "server".into()];
-    argv.extend(host_args(&first.data_dir, &first.name, &first.underlay_ip));
+    argv.extend(host_args(options, &first.data_dir, &first.name, &first.underlay_ip));
     argv.extend(engine_args(first.docker.as_deref()));
     argv.extend(["--xdp".into(), options.xdp.name().into()]);
     argv.extend(listen_args(first));

@@ -27,6 +27,8 @@ pub struct Options {
     pub disk_bytes: Option<u64>,
     /// The addresses of the first hosts. The remaining hosts have only IPv4.
     pub families: Vec<Families>,
+    /// Agents size their BPF maps as on a real host. Otherwise the sizes are fixed, so that 50 hosts fit one kernel.
+    pub has_default_maps: bool,
 }
 
 /// The address families of a host's uplink.
@@ -72,6 +74,7 @@ impl Options {
             server_args: Vec::new(),
             disk_bytes: None,
             families: Vec::new(),
+            has_default_maps: false,
         }
     }
 

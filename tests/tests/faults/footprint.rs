@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::LIMIT;
 use remuda_abi::names::PIN_MAPS;
 use remuda_lab::memory::Memory;
-use remuda_lab::{Lab, process, residue, wait_for};
+use remuda_lab::{Lab, Options, process, residue, wait_for};
 use remuda_tests::figure;
 use remuda_tests::stack::Fleet;
 
@@ -29,10 +29,12 @@ const FILE: &str = "services:
 #[test]
 #[cfg_attr(debug_assertions, ignore = "needs --full")]
 fn an_agent_with_50_containers_is_small_and_idle_and_turnover_leaks_nothing() {
-    let fleet = Fleet::up("f-small", 2).unwrap();
+    let fleet = Fleet::start(Options { has_default_maps: true, ..Options::new("f-small", 2) }).unwrap();
     fleet.deploy("app", FILE).unwrap();
     scale(&fleet, CONTAINERS);
     let pid = fleet.lab.pid(HOST).unwrap();
+    let argv = process::argv(pid);
+    assert!(!argv.iter().any(|word| word == "--conntrack-max" || word == "--ring-arena"), "{argv:?}");
     super::pass(Duration::from_secs(2));
     let (begin, before) = (Instant::now(), process::cpu_time(pid));
     super::pass(super::from_env("REMUDA_FAULTS_IDLE_S", IDLE_S));

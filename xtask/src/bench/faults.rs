@@ -35,7 +35,12 @@ const RECOVERY: [&str; 13] = [
     "single::",
     "updates::e28_",
 ];
-const REPORTED_BY_FRESHNESS: &str = "host disconnected: removed from DNS on all other hosts";
+/// The figures of those tests that the pages `freshness.md` and `footprint.md` have.
+const REPORTED_ELSEWHERE: [&str; 3] = [
+    "host disconnected: removed from DNS on all other hosts",
+    "agent with 50 containers, private memory",
+    "agent with 50 containers, BPF maps",
+];
 
 pub fn run() -> Result<()> {
     crate::setup::tests()?;
@@ -43,7 +48,7 @@ pub fn run() -> Result<()> {
     cargo::build_whoami()?;
     let mut report = Report::new("faults");
     let failed = measure(&mut report, &RECOVERY)?;
-    report.series.retain(|series| series.name != REPORTED_BY_FRESHNESS);
+    report.series.retain(|series| !REPORTED_ELSEWHERE.contains(&series.name.as_str()));
     report.print();
     check(&failed)?;
     report.save()
