@@ -1,7 +1,7 @@
 //! Maps as bytes, whatever they hold: bpf(2), which aya has no door to.
 
 use aya::maps::{Map, MapData, MapInfo};
-use remuda_abi::names::map;
+use remuda_abi::{names::map, plain::Plain};
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::sync::LazyLock;
 
@@ -49,6 +49,15 @@ pub fn clear(map: &Map) {
 }
 /// Behind them lie only lists and rings, which nobody reads where no frontend leads.
 const TOUCHED: u32 = 4096;
+
+/// Writes the values at their indexes into an array, all in one call.
+pub fn store<V: Plain>(map: &Map, entries: impl Iterator<Item = (u32, V)>) {
+    let Map::Array(data) = map else { panic!("the map is not a plain array") };
+    assert_eq!(data.info().expect("the kernel describes its maps").value_size() as usize, size_of::<V>());
+    let (mut indexes, mut values): (Vec<u32>, Vec<V>) = entries.unzip();
+    // SAFETY: there is a value of the map's size for each index.
+    unsafe { batch(UPDATE_BATCH, data, &mut indexes, values.as_mut_ptr().cast()) };
+}
 
 /// The first `count` values of an array that has one for each CPU, all in one call: the sum of their words.
 pub fn sums<const WORDS: usize>(map: &MapData, count: u32) -> Vec<[u64; WORDS]> {

@@ -1,6 +1,7 @@
 //! The same tables in both worlds: the model's, written to the maps.
 
 use crate::datapath::{Datapath, Raw};
+use crate::raw;
 use anyhow::{Context, Result};
 use aya::{
     Ebpf,
@@ -113,10 +114,7 @@ fn add_blocks<A: Plain>(ebpf: &mut Ebpf, name: &str, blocks: &[(A, Block)]) -> R
 }
 
 fn store<V: Plain>(ebpf: &mut Ebpf, name: &str, values: impl Iterator<Item = (u32, V)>) -> Result<()> {
-    let mut m: Array<_, Raw<V>> = ebpf.map_mut(name).with_context(|| name.to_string())?.try_into()?;
-    for (index, v) in values {
-        m.set(index, Raw(v), 0)?;
-    }
+    raw::store(ebpf.map(name).with_context(|| name.to_string())?, values);
     Ok(())
 }
 
