@@ -36,9 +36,11 @@ pub const BINARY_ENV: &str = "REMUDA_TEST_BINARY";
 const LARGE_FLEET_TEST: &str = "web_ui::pages_stay_small_in_a_large_fleet";
 /// The package test that boots Debian 13 in QEMU.
 const GUEST_TEST: &str = "guest::debian_13_";
-/// The packet tests that load every eBPF program: as usual, for a kernel without BTF, and with the log on.
+/// The packet test that loads every eBPF program as usual. Guests run only this one by default, because emulation is slow.
+const LOAD_TEST: &str = "load::no_program_costs_the_verifier";
+/// That test, and those that load the programs for a kernel without BTF and with the log on.
 pub const VERIFIER_TESTS: [&str; 3] =
-    ["load::no_program_costs_the_verifier", "load::every_program_loads", "log::with_the_log_on_every_program_loads"];
+    [LOAD_TEST, "load::every_program_loads", "log::with_the_log_on_every_program_loads"];
 /// The scenarios that need IPVS.
 const IPVS_TESTS: &str = "docker::swarm_import::mesh::";
 /// The engine tests that run restic.
@@ -322,7 +324,7 @@ fn guests(selection: &Selection, programs: &[TestProgram]) -> Result<Vec<Job>> {
     let is_unfiltered = selection.filter.is_empty();
     if selection.kernels.is_empty() {
         let kernels = vm::VERIFIER_KERNELS.into_iter().filter(|_| is_unfiltered);
-        return Ok(kernels.map(|series| job(series, VERIFIER_TESTS.map(str::to_owned).to_vec())).collect());
+        return Ok(kernels.map(|series| job(series, vec![LOAD_TEST.to_owned()])).collect());
     }
     let arm64 =
         Job::new(Group::Vm, Lane::Compute, "arm64", |mut log| vm::test_arm64(|line| drop(writeln!(log, "{line}"))));
