@@ -42,7 +42,6 @@ fn wait_managers(fleet: &Fleet, wanted: &[&str]) {
 }
 
 #[test]
-#[ignore = "needs --full"]
 fn hosts_are_promoted_and_demoted_and_role_constraints_follow() {
     let fleet = Fleet::up("promote", 3).unwrap();
     let listens =
