@@ -1,10 +1,11 @@
 //! Finds the services for which clients are waiting, and delivers their SYNs when there is a backend.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddrV4;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use remuda_abi::addr::RELAY_OCTETS;
 use remuda_abi::counter::DropReason;
 use remuda_abi::event::{Event, EventKind};
 use remuda_agent_dataplane::replay::{Arrival, replay};
@@ -123,22 +124,58 @@ async fn deliver(syns: Vec<Arrival>) {
 }
 
 /// The services behind the frontend that a dropped SYN was addressed to.
-fn awaited(watched: &Watched, to: SocketAddrV4) -> Option<Vec<u32>> {
-    let (vip, port) = (to.ip().to_string(), u32::from(to.port()));
-    let behind = |service: &Service, number: fn(&ServicePort) -> u32| {
-        let rule = service.ports.iter().find(|one| one.protocol == "tcp" && number(one) == port)?;
+fn awaited(watched: &Watched, to: SocketAddr) -> Option<Vec<u32>> {
+    let (vip, port) = (last_word(to.ip()).to_string(), u32::from(to.port()));
+    // The relay address stands for the oldest service with that port number, which comes first here.
+    let is_relayed = to.ip() == IpAddr::from(RELAY_OCTETS);
+    let is_published = |rule: &ServicePort| {
+        rule.published == port && (is_relayed || rule.host_ip.is_empty() || rule.host_ip.parse() == Ok(to.ip()))
+    };
+    let behind = |service: &Service, matches: &dyn Fn(&ServicePort) -> bool| {
+        let rule = service.ports.iter().find(|one| one.protocol == "tcp" && matches(one))?;
         Some(if service.kind == "balancer" { rule.backend_services.clone() } else { vec![service.id] })
     };
     match watched.waking().find(|service| service.vip == vip) {
-        Some(service) if service.kind == "balancer" => behind(service, |rule| rule.source),
+        Some(service) if service.kind == "balancer" => behind(service, &|rule| rule.source == port),
         Some(service) => Some(vec![service.id]),
-        None => watched.waking().find_map(|service| behind(service, |rule| rule.published)),
+        None => watched.waking().find_map(|service| behind(service, &is_published)),
+    }
+}
+
+/// In the fleet's IPv6 prefix, the last four bytes are the IPv4 address.
+fn last_word(ip: IpAddr) -> Ipv4Addr {
+    match ip {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(ip) => Ipv4Addr::from_bits(ip.to_bits() as u32),
     }
 }
 
 #[cfg(test)]
 mod autoscaling_tests {
     use super::*;
+
+    #[test]
+    fn a_syn_wakes_the_service_that_has_the_port_at_its_address() {
+        let mut watched = Watched::default();
+        for (id, published, host_ip) in
+            [(1, 80, "127.0.0.1"), (2, 80, "192.0.2.7"), (3, 80, "2001:db8::7"), (4, 81, "")]
+        {
+            let port = ServicePort { protocol: "tcp".into(), published, host_ip: host_ip.into(), ..Default::default() };
+            let vip = format!("10.43.0.{id}");
+            watched.services.insert(id, Service { id, vip, wakes: true, ports: vec![port], ..Service::default() });
+        }
+        for (to, id) in [
+            ("169.254.1.3:80", Some(1)),
+            ("192.0.2.7:80", Some(2)),
+            ("[2001:db8::7]:80", Some(3)),
+            ("192.0.2.8:80", None),
+            ("192.0.2.8:81", Some(4)),
+            ("10.43.0.2:5", Some(2)),
+            ("[fd00::a2b:3]:5", Some(3)),
+        ] {
+            assert_eq!(awaited(&watched, to.parse().unwrap()), id.map(|id| vec![id]), "{to}");
+        }
+    }
 
     #[test]
     fn a_service_is_awaited_until_the_next_retransmission() {

@@ -1,6 +1,6 @@
 //! Reads a TCP SYN from the first bytes of a dropped frame.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 
 use remuda_abi::addr::PROTO_TCP;
@@ -43,10 +43,13 @@ impl<'a> Syn<'a> {
         (is_syn && !is_probe).then_some(Syn { head, addresses: packet.get(addresses)?, tcp_at, end })
     }
 
-    /// For IPv6 this has the last four bytes, which in the fleet's prefix are the IPv4 address.
-    pub(crate) fn destination(&self) -> Option<SocketAddrV4> {
-        let port = u16::from_be_bytes(*self.ports().last_chunk()?);
-        Some(SocketAddrV4::new(Ipv4Addr::from(*self.addresses.last_chunk::<4>()?), port))
+    pub(crate) fn destination(&self) -> Option<SocketAddr> {
+        // Two IPv4 addresses are shorter than one IPv6 address.
+        let ip = match self.addresses.last_chunk::<16>() {
+            Some(octets) => IpAddr::from(*octets),
+            None => IpAddr::from(*self.addresses.last_chunk::<4>()?),
+        };
+        Some(SocketAddr::new(ip, u16::from_be_bytes(*self.ports().last_chunk()?)))
     }
 
     /// The addresses and ports, which a retransmission has too.
@@ -75,7 +78,7 @@ impl<'a> Syn<'a> {
 mod autoscaling_tests {
     use super::*;
 
-    fn destination(head: &[u8]) -> Option<SocketAddrV4> {
+    fn destination(head: &[u8]) -> Option<SocketAddr> {
         Syn::read(head)?.destination()
     }
 
@@ -99,7 +102,7 @@ mod autoscaling_tests {
 
     #[test]
     fn a_syn_names_its_destination_if_its_fixed_header_was_captured() {
-        let (whole, expected) = (frame(SYN), SocketAddrV4::new(Ipv4Addr::new(10, 43, 0, 7), 80));
+        let (whole, expected) = (frame(SYN), SocketAddr::from(([10, 43, 0, 7], 80)));
         for len in 0..=whole.len() {
             assert_eq!(destination(&whole[..len]), (len >= 54).then_some(expected), "{len}");
         }

@@ -77,20 +77,23 @@ fn wake(clients: &[(&str, &(dyn Fn() -> Result<()> + Sync))]) {
 fn idle_services_sleep_and_the_first_connection_only_waits() {
     let diagnosis = Diagnosis(Fleet::up("wake", 2).unwrap());
     let fleet = &diagnosis.0;
+    let (h1, h2) = (&fleet.lab.host("h1").unwrap().underlay_ip, &fleet.lab.host("h2").unwrap().underlay_ip);
     let services = [
         sleeper("web", "0.3", "ports: ['8081:8000']", ""),
         sleeper("local", "0.3", "ports: ['8082:8000']", ""),
+        sleeper("older", "0", &format!("ports: ['{h1}:8084:8000']"), ""),
+        sleeper("younger", "0", &format!("ports: ['{h2}:8084:8000']"), ""),
         sleeper("named", "0.3", "", ", health_check: {port: 8000, interval: 200, healthy_threshold: 1}"),
         sleeper("inner", "0.3", "", ""),
         sleeper("busy", "0", "ports: ['8083:8000']", ""),
     ];
     fleet.deploy("s", &format!("services:\n  app: {{command: [sleep, '600']}}\n{}", services.concat())).unwrap();
-    let (h1, vip) = (&fleet.lab.host("h1").unwrap().underlay_ip, service(fleet, "inner"));
+    let vip = service(fleet, "inner");
     let kept = open(fleet, "client", &format!("{h1}:8083")).unwrap();
-    wait_asleep(fleet, &["web", "local", "named", "inner"]);
+    wait_asleep(fleet, &["web", "local", "older", "younger", "named", "inner"]);
 
     let table = fleet.remuda(&["services"]).unwrap();
-    assert!(table.matches("sleeping").count() == 4 && !table.contains("degraded"), "{table}");
+    assert!(table.matches("sleeping").count() == 6 && !table.contains("degraded"), "{table}");
     let trace = fleet.lab.remuda(&["trace", "--from", "outside", "--at", "h1", "--to", ":8081"]).unwrap();
     assert!(String::from_utf8_lossy(&trace.stdout).contains("asleep"), "{trace:?}");
     assert!(fleet.remuda(&["why", "s/web"]).unwrap().contains("no connection for 1s"));
@@ -100,9 +103,11 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
     wake(&[
         ("to a published port", &|| open(fleet, "client", &format!("{h1}:8081")).map(drop)),
         ("to a published port on loopback", &|| open(fleet, "h2", "127.0.0.1:8082").map(drop)),
+        ("to a port number that two services share", &|| open(fleet, "client", &format!("{h2}:8084")).map(drop)),
         ("to a VIP from a host", &|| open(fleet, "h1", &format!("{}:8000", text(&vip, "vip"))).map(drop)),
         ("to a name from a container", &|| fleet.remuda(&by_name).map(drop)),
     ]);
+    assert_eq!(service(fleet, "older")["desired"], 0, "the service at the other address has woken");
     wait_until("a kept SYN is delivered", LIMIT, || replayed(fleet) > 0).unwrap();
     ask(&kept).unwrap();
     // A measurement expires if a host's report is late.
