@@ -54,6 +54,14 @@ pub fn next_order_beside(state: &State, table: &Table, dns_host: &str, now_ms: u
     next_among(state, table, now_ms, |host| host != dns_host && challenge(settings, host) == Some(Challenge::Http))
 }
 
+/// The warning for an order that is due, but waits for the DNS-01 order for `dns_host`.
+pub fn queue_warning(state: &State, table: &Table, dns_host: &str, now_ms: u64) -> Option<String> {
+    let settings = state.ingress.settings.acme.as_ref()?;
+    let waits = |host: &str| host != dns_host && challenge(settings, host) == Some(Challenge::Dns);
+    let next = next_among(state, table, now_ms, waits)?;
+    Some(format!("the certificate for {next} waits for that of {dns_host}, because DNS-01 orders run one at a time"))
+}
+
 fn next_among(state: &State, table: &Table, now_ms: u64, is_eligible: impl Fn(&str) -> bool) -> Option<String> {
     let recent = state.ingress.orders_ms.iter().filter(|started_ms| **started_ms + ORDERS_WINDOW_MS > now_ms);
     if recent.count() >= ORDERS_MAX {

@@ -73,6 +73,12 @@ impl Fleet {
     fn effects(&self) -> MutexGuard<'_, Option<JoinSet<()>>> {
         self.effects.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// The host name of the DNS-01 order that is in progress.
+    pub(crate) fn running_dns_order(&self) -> Option<String> {
+        let order = self.dns_order.lock().unwrap_or_else(PoisonError::into_inner);
+        order.as_ref().filter(|(_, task)| !task.is_finished()).map(|(host, _)| host.clone())
+    }
 }
 
 impl Server for Fleet {
@@ -112,9 +118,7 @@ impl Server for Fleet {
         let mut effects = self.effects();
         let tasks = effects.as_mut()?;
         while tasks.try_join_next().is_some() {}
-        let order = self.dns_order.lock().unwrap_or_else(PoisonError::into_inner);
-        let (host, task) = order.as_ref()?;
-        (tasks.len() == 1 && !task.is_finished()).then(|| host.clone())
+        self.running_dns_order().filter(|_| tasks.len() == 1)
     }
 }
 

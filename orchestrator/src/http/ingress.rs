@@ -38,6 +38,8 @@ pub async fn show(
 ) -> Json<IngressStatus> {
     let (state, table) = crate::ingress::table(&fleet).await;
     let mut status = View::new(&state, &table, &fleet.vault, fleet.now_ms()).status();
+    let dns_host = fleet.running_dns_order();
+    status.warnings.extend(dns_host.and_then(|host| renewal::queue_warning(&state, &table, &host, fleet.now_ms())));
     if !caller.host_access {
         // They can contain password hashes and tokens.
         status.settings.definitions.values_mut().for_each(String::clear);

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use remuda_api::blob::Content;
-use remuda_api::ingress::{Certificate, CertificateImport, CertificateUpload, ImportedCertificate, ServerCertificate};
+use remuda_api::ingress::{
+    Certificate, CertificateImport, CertificateUpload, ImportedCertificate, IngressStatus, ServerCertificate,
+};
 use reqwest::Method;
 
 use crate::client::{Client, Refusal};
@@ -134,7 +136,18 @@ pub async fn run(command: Command, client: &Client) -> Outcome {
             let results: Vec<ImportedCertificate> = results.map_err(Refusal::into_failure)?;
             print(&results, output.output)?;
         }
-        Command::Ls(output) => output.print(&client.get::<Vec<Certificate>>(&["certificates"]).await?)?,
+        Command::Ls(output) => {
+            let certificates = client.get::<Vec<Certificate>>(&["certificates"]).await?;
+            output.print(&certificates)?;
+            // The warnings of the ingress tell whether one DNS-01 order waits for another.
+            if certificates.iter().filter(|one| one.challenge.as_deref() == Some("dns-01")).count() > 1
+                && let Ok(status) = client.get::<IngressStatus>(&["ingress"]).await
+            {
+                for warning in status.warnings {
+                    errln!("warning: {warning}");
+                }
+            }
+        }
         Command::Rm { name } => {
             client.delete(&["certificates", &name]).await.map_err(Refusal::into_failure)?;
             outln!("{name}: removed")?;

@@ -166,6 +166,12 @@ fn lego_is_confined_ends_with_the_server_and_uses_its_proxy() {
     world.enable(fleet, TSIG_SECRET, "10m");
     let lego = waiting_lego(fleet, "server");
     check_confinement(lego);
+    let warnings = || String::from_utf8(fleet.lab.remuda(&["cert", "ls"]).unwrap().stderr).unwrap();
+    assert_eq!(warnings(), "");
+    let other = "services:\n  web: {command: [sleep, '600'], expose: [80], deploy: {replicas: 0}, x-remuda: {http: [{host: other.test}]}}\n";
+    fleet.deploy("other", other).unwrap();
+    assert!(warnings().contains("other.test waits for that of *.wild.test"), "{}", warnings());
+    fleet.remuda(&["rm", "--yes", "other"]).unwrap();
     fleet.remuda(&["ingress", "enable", "--acme-dns-wait=11m"]).unwrap();
     wait_until("lego ends with its order", LIMIT, || !process::is_alive(lego)).unwrap();
     let names_record = || {
