@@ -80,6 +80,7 @@ pub(crate) fn apply(kernel: &mut HostState, config: &HostConfig) -> Result<(), K
     // After the rules, because netfilter translates a connection only at its first packet.
     clients::set_routed(kernel.maps, &routed_clients(config))?;
     early_sockets::retranslate(kernel.record.tracked_host_ports.get_or_insert_default(), config);
+    early_sockets::warn_of_untranslated(&mut kernel.record.checked_udp_ports, config);
     kernel.record.host = Some(config.clone());
     kernel.record.save()
 }

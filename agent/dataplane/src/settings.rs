@@ -52,6 +52,9 @@ pub(crate) struct Record {
     /// The UDP host ports that netfilter's conntrack entries agree with. `None` means those of `host`.
     #[serde(skip)]
     pub(crate) tracked_host_ports: Option<Vec<u16>>,
+    /// The published UDP ports for which this agent has looked for older sockets.
+    #[serde(skip)]
+    pub(crate) checked_udp_ports: BTreeSet<u16>,
     /// `ip_local_reserved_ports` as it was when it last contained our ports.
     #[serde(skip)]
     reserved_list: Option<String>,

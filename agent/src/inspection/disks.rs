@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::time::Duration;
 
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -178,6 +179,13 @@ impl Directory {
         tokio::spawn(async move {
             let space = engine.in_namespace(move || Ok(bind_space(&path))).await;
             // An engine that cannot be reached is reported by itself.
+            if let Err(error) = &space
+                && engine.active_socket().is_ok()
+                && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused)
+            {
+                static WARNED: Once = Once::new();
+                WARNED.call_once(|| tracing::warn!(%error, "cannot measure the disks of bind mounts"));
+            }
             drop(send.send(space.unwrap_or(Ok(NO_SIZE))));
         });
         receive

@@ -128,6 +128,7 @@ fn a_restart_turns_the_log_on_and_off_and_traffic_continues() -> Result<()> {
             false => unlogged.push(running),
         }
     }
+    assert_eq!(fleet.lab.log("h1", 100_000).matches("replacing the conntrack tables").count(), 1);
     for destination in unlogged {
         assert_eq!(find(&fleet, "h1", &[&format!("dst={destination}")]), None);
     }

@@ -55,6 +55,11 @@ impl Takeover {
                 changes.push(Change { name, found, wanted: *wanted });
             }
         }
+        if changes.iter().any(|change| FLOW_MAPS.contains(&change.name) || FLOW_MAPS6.contains(&change.name)) {
+            tracing::warn!(
+                "replacing the conntrack tables; a connection that opens meanwhile can take a second longer"
+            );
+        }
         Ok(Takeover { pins: pins.clone(), changes })
     }
 

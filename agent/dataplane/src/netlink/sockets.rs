@@ -29,13 +29,15 @@ pub(super) const TCP_LISTEN: u32 = 1 << 10;
 const TCP_ALIVE: u32 = 1 << 1 | 1 << 3 | 1 << 4 | 1 << 8 | 1 << 9 | 1 << 11;
 /// Connected UDP sockets are ESTABLISHED (1).
 pub(super) const UDP_STATES: u32 = 1 << 1;
+/// Other UDP sockets are in the state CLOSE (7).
+const UDP_UNCONNECTED: u32 = 1 << 7;
 
 /// Destroys, in the calling thread's network namespace, TCP sockets and connected UDP sockets whose peer is in that protocol's
 /// list (port 0: any of that address), IPv4 ones on v4 and v4-mapped v6 sockets alike; their programs get an error at once.
-/// Returns how many there were.
+/// Returns how many there were, and warns of the UDP sockets, because few programs connect those again.
 pub(crate) fn destroy_sockets_to(tcp: &[SocketAddr], udp: &[SocketAddr]) -> io::Result<usize> {
     let socket = open()?;
-    let mut count = 0;
+    let (mut count, mut disconnected) = (0, Vec::new());
     for (protocol, states, peers) in [(libc::IPPROTO_TCP, TCP_STATES, tcp), (libc::IPPROTO_UDP, UDP_STATES, udp)] {
         for family in [libc::AF_INET, libc::AF_INET6] {
             let head = [family as u8, protocol as u8, 0, 0];
@@ -43,11 +45,37 @@ pub(crate) fn destroy_sockets_to(tcp: &[SocketAddr], udp: &[SocketAddr]) -> io::
                 continue;
             }
             for id in sockets(&socket, head, states)?.iter().filter(|id| peers.iter().any(|peer| is_peer(id, *peer))) {
-                count += usize::from(destroy(&socket, head, states, id)?);
+                let is_destroyed = destroy(&socket, head, states, id)?;
+                count += usize::from(is_destroyed);
+                if is_destroyed && protocol == libc::IPPROTO_UDP {
+                    disconnected.push((address(family, &id[4..20]), peer(family, id)));
+                }
             }
         }
     }
+    if let Some((client, peer)) = disconnected.first() {
+        tracing::warn!(
+            count = disconnected.len(),
+            "disconnected UDP sockets whose backend is gone, such as one from {client} to {peer}; \
+             their sends fail until their program connects them again"
+        );
+    }
     Ok(count)
+}
+
+/// The peers of the connected UDP sockets in the calling thread's network namespace, apart from those that an unconnected
+/// socket there is bound to.
+pub(crate) fn udp_peers_without_listener() -> io::Result<BTreeSet<SocketAddr>> {
+    let (socket, mut peers, mut listening) = (open()?, BTreeSet::new(), BTreeSet::new());
+    for family in [libc::AF_INET, libc::AF_INET6] {
+        let head = [family as u8, libc::IPPROTO_UDP as u8, 0, 0];
+        peers.extend(sockets(&socket, head, UDP_STATES)?.iter().map(|id| peer(family, id)));
+        let local = |id: &[u8; ID]| (address(family, &id[4..20]), u16::from_be_bytes(port(id)));
+        listening.extend(sockets(&socket, head, UDP_UNCONNECTED)?.iter().map(local));
+    }
+    let wildcards: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    peers.retain(|peer| !wildcards.into_iter().chain([peer.ip()]).any(|ip| listening.contains(&(ip, peer.port()))));
+    Ok(peers)
 }
 
 /// How many sockets the calling thread's network namespace has, where the kernel says. To list them, even none, it goes through
@@ -86,6 +114,10 @@ pub(super) fn address(family: i32, bytes: &[u8]) -> IpAddr {
         libc::AF_INET => Ipv4Addr::new(a, b, c, d).into(),
         _ => Ipv6Addr::from(octets).to_canonical(),
     }
+}
+
+fn peer(family: i32, id: &[u8; ID]) -> SocketAddr {
+    SocketAddr::new(address(family, &id[20..36]), u16::from_be_bytes([id[2], id[3]]))
 }
 
 /// The local port, network order.

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use anyhow::Result;
-use remuda_lab::{netns, wait_for};
+use remuda_lab::{netns, wait_for, wait_until};
 use remuda_tests::talk::{ask_tcp, ask_udp};
 
 use super::site::{Site, limit, reach};
@@ -14,6 +14,20 @@ fn service(name: &str, host: &str, address: &str, more: &str) -> String {
         "  {name}: {{command: [sleep, '86400'], ports: ['{address}:8080:80', '{address}:8080:80/udp'], {more} \
          deploy: {{placement: {{constraints: ['node.hostname == {host}']}}}}}}\n"
     )
+}
+
+fn connect(namespace: &str, to: &str) -> Result<UdpSocket> {
+    let socket = netns::inside(namespace, || UdpSocket::bind("0.0.0.0:0"))??;
+    socket.connect(to)?;
+    socket.set_read_timeout(Some(limit()))?;
+    Ok(socket)
+}
+
+fn ask(socket: &UdpSocket) -> Result<String> {
+    socket.send(b"?")?;
+    let mut answer = [0; 64];
+    let len = socket.recv(&mut answer)?;
+    Ok(String::from_utf8_lossy(&answer[..len]).into_owned())
 }
 
 #[test]
@@ -32,6 +46,7 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
         service("d", "h2", "127.0.0.1", ""),
     ]
     .concat();
+    let _early = connect(&site.ns("h1"), "127.0.0.1:8080")?;
     site.up(&format!("services:\n{}{rest}", service("a", "h2", "192.168.1.2", "")))?;
     let containers = ["a", "b", "c", "d"].map(|name| site.serve_in(name).unwrap());
     let (client, host) = (site.ns("c"), site.ns("h1"));
@@ -42,21 +57,22 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
                 reach(from, to, server)?;
                 assert_eq!(ask_udp(from, to)?.server, *server, "{from} to {to}");
             }
-            let connected =
-                netns::inside(&host, || UdpSocket::bind("0.0.0.0:0").and_then(|s| s.connect(to).map(|()| s)))??;
-            connected.set_read_timeout(Some(limit()))?;
-            connected.send(b"?")?;
-            let mut answer = [0; 64];
-            connected.recv(&mut answer)?;
-            assert!(answer.starts_with(server.as_bytes()), "a connected socket to {to}");
+            assert!(ask(&connect(&host, to)?)?.starts_with(server), "a connected socket to {to}");
         }
         Ok(())
     };
     let ways =
         [("192.168.1.2:8080", "a"), ("192.168.1.50:8080", "b"), ("192.168.2.2:8080", "c"), ("127.0.0.1:8080", "d")];
     check(&ways)?;
-    let of_first = netns::inside(&host, || UdpSocket::bind("0.0.0.0:0"))??;
-    of_first.connect(ways[0].0)?;
+    // One source port reaches each service in turn.
+    let moving = connect(&host, ways[0].0)?;
+    for (to, server) in &ways[..3] {
+        moving.connect(to)?;
+        assert!(ask(&moving)?.starts_with(server), "a socket that connects again, to {to}");
+    }
+    assert_eq!(site.log("h1").matches("to 127.0.0.1:8080 before that port was published").count(), 1);
+    assert!(!site.log("h2").contains("before that port was published"));
+    let of_first = connect(&host, ways[0].0)?;
 
     let private = "  a: {command: [sleep, '86400'], deploy: {placement: {constraints: ['node.hostname == h2']}}}\n";
     site.up(&format!("services:\n{private}{rest}"))?;
@@ -67,5 +83,11 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
     check(&ways[1..])?;
     of_first.set_nonblocking(true)?;
     assert!(of_first.recv(&mut [0; 64]).is_err(), "a socket of the first service has reached another");
+
+    let peer = format!("{}:80", containers[0].ip);
+    let _direct = connect(&host, &peer)?;
+    site.remuda("scale s/a=0")?;
+    let warning = format!("to {peer}; their sends fail");
+    wait_until("the disconnected socket is reported", limit(), || site.log("h1").contains(&warning))?;
     site.leave()
 }

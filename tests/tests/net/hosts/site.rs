@@ -198,6 +198,11 @@ impl Site {
         numbers.map(|n| self.serve_in(&format!("w{n}"))).collect()
     }
 
+    /// The output of a host's agent so far.
+    pub fn log(&self, host: &str) -> String {
+        std::fs::read_to_string(self.dir.join(format!("{host}.log"))).unwrap_or_default()
+    }
+
     /// Deploys a Compose file as the stack `s`.
     pub fn up(&self, compose: &str) -> Result<()> {
         let file = self.dir.join("compose.yaml");
@@ -236,7 +241,7 @@ impl Site {
 impl Drop for Site {
     fn drop(&mut self) {
         for (host, ..) in &self.hosts {
-            eprintln!("{}", std::fs::read_to_string(self.dir.join(format!("{host}.log"))).unwrap_or_default());
+            eprintln!("{}", self.log(host));
         }
         let _ = self.leave();
         for name in netns::names().into_iter().filter(|name| name.starts_with(&self.prefix)) {
