@@ -42,6 +42,11 @@ const SKIPPED: [&str; 12] = [
     "catalog install",
 ];
 
+/// A command with one of these words changes nothing, so the next one needs no new deployment.
+const READ_ONLY: [&str; 13] = [
+    "ls", "ps", "inspect", "logs", "events", "exec", "config", "hosts", "stacks", "services", "cert", "wait", "export",
+];
+
 /// The commands in the table below the heading "Commands", without `remuda`.
 fn table_commands(page: &str) -> Vec<&str> {
     let (_, section) = page.split_once("\n## Commands\n").expect("the section on commands");
@@ -61,11 +66,14 @@ fn migrate(site: &Site, guide: &str, stack: &str, port: u16) -> usize {
     }
     let mut commands = table_commands(&page);
     commands.retain(|command| !SKIPPED.iter().any(|skipped| command.starts_with(skipped)));
+    let mut is_changed = false;
     for command in &commands {
         let prepare = match command.contains("--name app/hello") {
             true => "remuda rm app/hello".to_owned(),
-            false => format!("remuda host activate h2; remuda up -s {stack}"),
+            false if is_changed => format!("remuda host activate h2; remuda up -s {stack}"),
+            false => String::new(),
         };
+        is_changed = !command.split(' ').any(|word| READ_ONLY.contains(&word));
         let command = PLACEHOLDERS.iter().fold((*command).to_owned(), |text, (word, value)| text.replace(word, value));
         site.hosts[0].sh(&format!("{WRAPPER}\n{prepare}\nremuda {command}")).unwrap();
     }

@@ -2,6 +2,7 @@
 
 use crate::manual::follow_on;
 use crate::site::Site;
+use remuda_tests::size::short_or_full;
 use std::fs;
 
 /// The hosts have no ufw. This function turns the guide's commands into iptables rules with ufw's defaults, so a port
@@ -73,5 +74,8 @@ fn the_production_guide_secures_a_fleet_and_the_volume_guide_moves_data_on_it() 
     site.wait_ready(3).unwrap();
     install_programs(&site);
     go_to_production(&site);
-    back_up_and_move_a_volume(&site);
+    // The default run has other tests of what the volume guides do.
+    if short_or_full(false, true) {
+        back_up_and_move_a_volume(&site);
+    }
 }

@@ -36,7 +36,7 @@ const INGRESS: &str = "remuda-ingress/proxy";
 const CALM_S: f64 = 3.0;
 const VIOLATIONS_SHOWN: usize = 10;
 /// Without `REMUDA_CHAOS_MINUTES`, the run has one round of each of these. A fault is combined only with its own round.
-const SHORT_RUN: [&str; 3] = ["update-web,kill-host", "bad-release", "move-volume,back-up-volume"];
+const SHORT_RUN: [&str; 2] = ["update-web,kill-host", "move-volume"];
 
 #[test]
 fn a_fleet_with_every_feature_passes_all_checks() -> Result<()> {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
 use remuda_lab::wait_for;
+use remuda_tests::size::short_or_full;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, LIMIT, service};
@@ -66,7 +67,7 @@ fn deploy_in_swarm(cluster: &Cluster, stack: &str) -> Result<String> {
 }
 
 /// The site of the stack `odd` answers only in Swarm.
-fn deploy_all(cluster: &Cluster) -> Result<()> {
+fn deploy_all(cluster: &Cluster, with_odd: bool) -> Result<()> {
     let mut docs = server("true", "printf 'Content-Type: text/plain\\n\\nstored'");
     docs["deploy"]["replicas"] = 2.into();
     let files = [
@@ -76,11 +77,11 @@ fn deploy_all(cluster: &Cluster) -> Result<()> {
         ("docs", site("docs", docs, false)),
         ("odd", site("odd", server("grep 127.0.0.11 /etc/resolv.conf", "true"), false)),
     ];
-    for (stack, file) in files {
+    for (stack, file) in files.into_iter().filter(|(stack, _)| with_odd || *stack != "odd") {
         cluster.fleet.file(&format!("{stack}.yml"), &file.to_string())?;
         deploy_in_swarm(cluster, stack)?;
     }
-    cluster.wait_for_tasks(8)
+    cluster.wait_for_tasks(if with_odd { 8 } else { 7 })
 }
 
 #[test]
@@ -88,7 +89,8 @@ fn stacks_move_one_at_a_time_and_the_other_sites_lose_no_request() -> Result<()>
     let Some(traefik) = installed("traefik") else { return Ok(()) };
     let Some(mut cluster) = Cluster::of("import-proxy", &["h1", "h2"])? else { return Ok(()) };
     cluster.engines[0].load(&program_image(&["localhost/traefik:v3"], &traefik, &TRAEFIK_OFFLINE, None)?)?;
-    deploy_all(&cluster)?;
+    let is_full = short_or_full(false, true);
+    deploy_all(&cluster, is_full)?;
     let address = SocketAddr::new(cluster.fleet.lab.host("h1")?.underlay_ip.parse()?, 80);
     let visitors = Visitors::start(&cluster.fleet.lab.netns("client")?, address, &SITES)?;
     let blocked = cluster.rejected(&["edge"])?;
@@ -98,7 +100,9 @@ fn stacks_move_one_at_a_time_and_the_other_sites_lose_no_request() -> Result<()>
     for stack in SITES {
         visitors.during(&format!("the import of {stack}"), &[stack], || cluster.import(&[stack]))?;
     }
-    visitors.during("a failed import", &[], || a_site_that_stops_answering_fails_its_import(&cluster))?;
+    if is_full {
+        visitors.during("a failed import", &[], || a_site_that_stops_answering_fails_its_import(&cluster))?;
+    }
     visitors.during("a deployment to Swarm", &[], || {
         let error = deploy_in_swarm(&cluster, "shop").err().context("Swarm has started a second copy")?;
         ensure!(format!("{error:#}").contains("already exists"), "{error:#}");
@@ -114,8 +118,10 @@ fn stacks_move_one_at_a_time_and_the_other_sites_lose_no_request() -> Result<()>
     let deploy = |stack: &str| fleet.remuda(&["stack", "deploy", never, "-c", &path(&cluster, stack), stack]).map(drop);
     visitors.during("`up` of shop", &[], || up("shop"))?;
     visitors.during("`stack deploy` of blog and docs", &[], || deploy("blog").and_then(|()| deploy("docs")))?;
-    visitors.during("the undo of blog", &["blog"], || cluster.import(&["--undo", "blog"]))?;
-    visitors.during("the second import of blog", &["blog"], || cluster.import(&["blog"]))?;
+    if is_full {
+        visitors.during("the undo of blog", &["blog"], || cluster.import(&["--undo", "blog"]))?;
+        visitors.during("the second import of blog", &["blog"], || cluster.import(&["blog"]))?;
+    }
     visitors.during("the import of Traefik", &SITES, || cluster.import(&["edge"]))?;
     visitors.during("`stack deploy` of Traefik", &[], || deploy("edge"))?;
     let enable = ["ingress", "enable", "--from-traefik", &path(&cluster, "edge")];
