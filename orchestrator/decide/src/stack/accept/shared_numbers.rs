@@ -14,9 +14,10 @@ const WAKES: &str = "a host's own processes can wake a service";
 
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let by_number = LazyCell::new(|| {
-        let stored = state.services.values().filter(|service| service.stack != spec.name).map(|service| &service.spec);
+        let stored = state.services.values();
+        let stored = stored.filter(|one| one.stack != spec.name || !spec.services.contains_key(&one.name));
         let mut by_number = BTreeMap::<_, Vec<_>>::new();
-        for service in spec.services.values().chain(stored) {
+        for service in spec.services.values().chain(stored.map(|one| &one.spec)) {
             for port in service.ports.iter().filter(|port| port.host_ip.is_some()) {
                 by_number.entry(HostPort::of(port)).or_default().push((service, port));
             }
@@ -50,6 +51,7 @@ pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::Service;
 
     fn service(protocol: Protocol, idle_ms: Option<u64>, ports: &[(&str, u16)]) -> ServiceSpec {
         let port = |&(host_ip, number): &(&str, u16)| PortSpec {
@@ -66,6 +68,19 @@ mod tests {
         spec.services.extend(services.iter().enumerate().map(|(at, service)| (format!("s{at}"), service.clone())));
         let all = super::super::warnings(&State::default(), &spec);
         [UDP_RECONNECTS, WAKES].map(|limit| all.iter().filter(|line| line.contains(limit)).count())
+    }
+
+    #[test]
+    fn a_stored_service_counts_unless_the_deployment_replaces_it() {
+        let at = |ip| service(Protocol::Udp, None, &[(ip, 53)]);
+        let stored = Service { stack: "s".into(), name: "old".into(), spec: at("127.0.0.1"), ..Service::default() };
+        let mut state = State::default();
+        state.services.insert(1, stored.into());
+        let count = |(stack, name): (&str, &str)| {
+            let services = [(name.to_owned(), at("192.0.2.7"))].into();
+            warnings(&state, &StackSpec { name: stack.into(), services, ..StackSpec::default() }).len()
+        };
+        assert_eq!([("s", "old"), ("s", "new"), ("t", "old")].map(count), [0, 1, 1]);
     }
 
     #[test]
