@@ -1,7 +1,6 @@
 //! Why the answer to a look-up holds whom it holds: for `remuda dns --trace`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
 
 use remuda_api::assignment::{Endpoint, Service};
 use remuda_api::dns::{AddressOrder, DnsMember};
@@ -10,6 +9,7 @@ use remuda_api::resource::DnsAnswer;
 use remuda_api::tunnel::family::unreachable_nodes;
 use remuda_dns::Trace;
 
+use crate::action::last_word;
 use crate::told::Told;
 
 /// What names were made of.
@@ -57,8 +57,7 @@ fn leads_to(record: &str, endpoint: &Endpoint) -> bool {
     let Some(last) = record.split_whitespace().next_back() else { return false };
     match last.parse() {
         // An endpoint's IPv6 address ends with its other one.
-        Ok(IpAddr::V6(ip)) => endpoint.ip == Ipv4Addr::from_bits(ip.to_bits() as u32).to_string(),
-        Ok(IpAddr::V4(_)) => endpoint.ip == last,
+        Ok(ip) => endpoint.ip == last_word(ip).to_string(),
         Err(_) => last.split('.').next().is_some_and(|name| name.eq_ignore_ascii_case(&endpoint.name)),
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the services for which clients are waiting, and delivers their SYNs when there is a backend.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +9,7 @@ use remuda_abi::addr::RELAY_OCTETS;
 use remuda_abi::counter::DropReason;
 use remuda_abi::event::{Event, EventKind};
 use remuda_agent_dataplane::replay::{Arrival, replay};
+use remuda_agent_model::action::last_word;
 use remuda_agent_model::shown::Shown;
 use remuda_api::assignment::{Service, ServicePort};
 use tokio::sync::broadcast::error::RecvError;
@@ -139,14 +140,6 @@ fn awaited(watched: &Watched, to: SocketAddr) -> Option<Vec<u32>> {
         Some(service) if service.kind == "balancer" => behind(service, &|rule| rule.source == port),
         Some(service) => Some(vec![service.id]),
         None => watched.waking().find_map(|service| behind(service, &is_published)),
-    }
-}
-
-/// In the fleet's IPv6 prefix, the last four bytes are the IPv4 address.
-fn last_word(ip: IpAddr) -> Ipv4Addr {
-    match ip {
-        IpAddr::V4(ip) => ip,
-        IpAddr::V6(ip) => Ipv4Addr::from_bits(ip.to_bits() as u32),
     }
 }
 

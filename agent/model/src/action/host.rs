@@ -139,6 +139,14 @@ pub fn in_prefix(prefix: Ipv6Addr, ip: Ipv4Addr) -> Ipv6Addr {
     Ipv6Addr::from_bits(prefix.to_bits() | u128::from(ip.to_bits()))
 }
 
+/// The inverse of [`in_prefix`]. It does not check the prefix, and returns an IPv4 address unchanged.
+pub fn last_word(ip: IpAddr) -> Ipv4Addr {
+    match ip {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(ip) => Ipv4Addr::from_bits(ip.to_bits() as u32),
+    }
+}
+
 /// Whether a VIP is only the last 32 bits of an IPv6 address. These lie in 0.0.0.0/8, which must get no kernel route:
 /// Kubernetes takes any route to 0.0.0.0 for the default route.
 pub fn is_ipv6_only_vip(ip: Ipv4Addr) -> bool {
