@@ -1,7 +1,7 @@
 //! Sockets inside other network namespaces: a server that tells each client the address it saw, and its clients.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +16,8 @@ use remuda_lab::netns;
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// UDP may lose the first datagram to a neighbour that is still being resolved.
 const UDP_TRIES: usize = 3;
+/// A connected socket sends its datagram only once, so it waits longer.
+const CONNECTED_LIMIT: Duration = Duration::from_secs(60);
 /// How often a server looks whether it shall end.
 const TICK: Duration = Duration::from_millis(50);
 
@@ -76,6 +78,22 @@ fn serve_udp(socket: &UdpSocket, name: &str, is_over: &AtomicBool) {
             let _ = socket.send_to(format!("{name} {from}").as_bytes(), from);
         }
     }
+}
+
+/// A UDP socket in the namespace that is bound to the address `from` and connected to `to`.
+pub fn connect_udp(namespace: &str, from: &str, to: impl ToSocketAddrs) -> Result<UdpSocket> {
+    let socket = netns::inside(namespace, || UdpSocket::bind((from, 0)))??;
+    socket.set_read_timeout(Some(CONNECTED_LIMIT))?;
+    socket.connect(to)?;
+    Ok(socket)
+}
+
+/// The name of the [`Mirror`] that answers a connected socket.
+pub fn server_of(socket: &UdpSocket) -> Result<String> {
+    socket.send(b"?")?;
+    let mut reply = [0; 128];
+    let len = socket.recv(&mut reply)?;
+    Ok(String::from_utf8_lossy(&reply[..len]).split(' ').next().unwrap_or_default().to_owned())
 }
 
 /// What a [`Mirror`] said.

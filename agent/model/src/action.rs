@@ -305,6 +305,8 @@ pub struct FrontendSettings {
     pub is_off_overlay: bool,
     /// Without a backend, clients wait for the service to start.
     pub wakes: bool,
+    /// For a published TCP port that wakes: the VIP and port at which the host's own processes wait.
+    pub waits_at: Option<std::net::SocketAddrV4>,
     /// Set while another program of the host also serves the port.
     pub port_handover: Option<PortHandover>,
     /// New connections per second from one outside address or IPv6 /64; 0 = no limit.

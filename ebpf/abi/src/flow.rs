@@ -193,6 +193,8 @@ pub struct VipFlow<A = u32> {
     pub port_be: u16,
     /// The other client port: original: the moved one; reply: the client's own.
     pub client_port_be: u16,
+    /// Original: the backend's id. Reply: the frontend's [`host_ip_be`](crate::frontend::Frontend::host_ip_be), which
+    /// distinguishes flows to the relay address; before map ABI 19, the backend's id.
     pub backend_id: u32,
     /// By the client's packets alone: answers renew nothing.
     pub last_seen_tick: u32,

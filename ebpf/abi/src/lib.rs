@@ -72,7 +72,7 @@ pub use lb::{
 ///
 /// A value grows at its end only, and zeroes there mean what was before: then agents of either build fill up or cut what
 /// they find, and `ABI_OLDEST` stays. Stages keep their numbers, too. A new map is empty when programs first ask it.
-pub const ABI_VERSION: u32 = 18;
+pub const ABI_VERSION: u32 = 19;
 /// The oldest version that shares maps with this one: either takes over what the other pinned. Raised to
 /// [`ABI_VERSION`] when something gets another meaning.
 pub const ABI_OLDEST: u32 = 3;

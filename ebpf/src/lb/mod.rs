@@ -219,16 +219,27 @@ pub(crate) fn dialled<W: Width, H: Hook, T: TablesOf<W>>(
         return vip(t, vni, W::inside(host, flow.ip.dst_be)?, flow.dst_port_be(), flow.ip.proto);
     }
     // Only the host's own stack may use the relay address: it also leads to ports that are bound to loopback.
-    let is_relayed =
-        W::last_word(flow.ip.dst_be) == RELAY_IP_BE && is_from_host && W::inside(host, flow.ip.dst_be).is_some();
-    let frontend = dialled_at::<W, T>(t, vni, flow, dst, is_relayed || is_host_address(dst))?;
-    let is_served = if is_relayed {
-        // The port's number may have passed to a service at another address since the socket was connected.
-        let ip_be = p.relayed_ip_be();
-        // In IPv6 only such sockets use the address, and no nftables rule keeps forwarded packets from it.
-        if ip_be == 0 { W::ETHER_TYPE == ETH_IPV4 } else { guard::answers_at::<V4>(&frontend, ip_be) }
-    } else {
-        is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be)
-    };
-    is_served.then_some(frontend)
+    if is_from_host && is_relay::<W>(host, flow.ip.dst_be) {
+        return relayed(p, t, vni, flow);
+    }
+    let frontend = published::<W, T>(t, vni, flow, dst)?;
+    (is_meant(host, &frontend, dst) && guard::answers_at::<W>(&frontend, flow.ip.dst_be)).then_some(frontend)
+}
+
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn is_relay<W: Width>(host: &Host, ip_be: W::Addr) -> bool {
+    W::last_word(ip_be) == RELAY_IP_BE && W::inside(host, ip_be).is_some()
+}
+
+/// The frontend of a packet for the relay address: the port at the address that its socket has dialled. Packets that
+/// nftables has translated to it have no such address, and reach the entry that all addresses share.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn relayed<W: Width, H: Hook, T: Tables>(p: &H, t: &T, vni: u32, flow: &Flow<W>) -> Option<Frontend> {
+    let ip_be = p.relayed_ip_be();
+    // In IPv6 only sockets use the address, and no nftables rule keeps forwarded packets from it.
+    if ip_be == 0 && W::ETHER_TYPE != ETH_IPV4 {
+        return None;
+    }
+    let frontend = at_address::<V4, T>(t, FrontendKey::published(vni, flow.dst_port_be(), flow.ip.proto), ip_be)?;
+    (ip_be == 0 || guard::answers_at::<V4>(&frontend, ip_be)).then_some(frontend)
 }

@@ -16,7 +16,7 @@ use remuda_abi::{
     },
     admission::Budget,
     counter::DropReason,
-    frontend::{Backend, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, Frontend, FrontendKey, Policy, backend_port_be},
+    frontend::{Backend, FRONTEND_BOUND, FRONTEND_OFF_OVERLAY, Frontend, FrontendKey, Policy, backend_port_be},
     host::HOST_RESCUES,
     load::COUNTED_ADAPTIVE,
     netpolicy::HOST_POLICY,
@@ -154,15 +154,15 @@ pub fn resolve<T: Tables>(t: &T, e: &SocketEndpoint, to: &Destination, proto: u8
         return fixed(ip_be, METADATA_LISTEN_PORT.to_be());
     } else {
         let Some(f) = published(t, e, to, proto) else { return To::Leave };
+        let is_asleep = f.list_count == 0 && f.vip_be != 0;
         // The host's own stack, or the host that has the address, handles these as for an outside client. A UDP socket
         // would then miss the first backend.
-        if is_v6 && ((f.list_count == 0 && proto != PROTO_UDP) || f.flags & FRONTEND_OFF_OVERLAY != 0) {
+        if is_v6 && ((f.list_count == 0 && proto != PROTO_UDP && !is_asleep) || f.flags & FRONTEND_OFF_OVERLAY != 0) {
             return To::Leave;
         }
-        // The host's own stack would reject the SYN. At the relay address it waits for the service to start.
-        let is_asleep = f.list_count == 0 && f.flags & remuda_abi::frontend::FRONTEND_WAKES != 0;
-        if is_asleep && is_at_relay(&f) && e.flags & SOCKET_HOST != 0 && proto == PROTO_TCP {
-            return fixed(RELAY_IP_BE, port_be);
+        // The host's own stack would reject the SYN. At the VIP it waits for the service to start.
+        if is_asleep && e.flags & SOCKET_HOST != 0 && proto == PROTO_TCP {
+            return fixed(f.vip_be, f.vip_port_be);
         }
         f
     };
@@ -245,17 +245,12 @@ pub fn member_at<T: Tables>(t: &T, list_base: u32, list_count: u32, ip_be: u32) 
     0
 }
 
-/// The relay address stands only for the entry that all addresses share.
-#[cfg_attr(target_arch = "bpf", inline(always))]
-fn is_at_relay(frontend: &Frontend) -> bool {
-    frontend.flags & FRONTEND_DEDICATED == 0
-}
-
 /// Whether `peer_ip_be`, a result of [`per_packet_peer`], leads to the UDP port that a socket has dialled.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 pub fn leads_to_dialled<T: Tables>(t: &T, e: &SocketEndpoint, peer_ip_be: u32, ip_be: u32, port_be: u16) -> bool {
-    // The socket has reached the shared entry, unless its address has one of its own.
-    peer_ip_be != RELAY_IP_BE || t.frontend(&FrontendKey::vip_port(e.vni, ip_be, port_be, PROTO_UDP)).is_none()
+    // An entry with an address in its key is either bound to that address, or a port of a dedicated address.
+    let own = || t.frontend(&FrontendKey::vip_port(e.vni, ip_be, port_be, PROTO_UDP));
+    peer_ip_be != RELAY_IP_BE || own().is_none_or(|own| own.flags & FRONTEND_BOUND != 0)
 }
 
 /// The cell of a connection that belongs to no frontend. It is beyond the end of map TRAFFIC, so nothing is counted.

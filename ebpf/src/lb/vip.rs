@@ -12,7 +12,10 @@ use crate::{
         place::{PLACES, port_at},
         state,
     },
-    lb::policy::{self, Dialler},
+    lb::{
+        self,
+        policy::{self, Dialler},
+    },
     packet::{
         Packet, TCP_ACK, TCP_FIN, TCP_RST, TCP_SYN, Tcp,
         hook::Hook,
@@ -48,13 +51,17 @@ pub fn translate<W: Width, H: Hook, T: TablesOf<W>>(
     if let Some(known) = known::<W, T>(t, host, &key) {
         (to, replies) = (known, reply_state::<W, T>(t, host, &key, &known));
     }
+    let is_relayed = replies != TAKEN && key.proto != PROTO_TCP && lb::is_relay::<W>(host, key.dst_be);
+    if is_relayed && !keeps_relayed::<W, T>(t, host, &key, &to, frontend.host_ip_be) {
+        replies = TAKEN;
+    }
     if replies == TAKEN {
         to = choose(p, t, host, from, frontend, flow)?;
         t.flow_began(frontend.traffic);
     }
     t.traffic(frontend.traffic, u32::from(flow.ip.len_bytes));
     let state = state::of_client(to.state, flow.ip.proto, parse::segment(p, flow)?.flags);
-    remember::<W, T>(t, host, from, &key, &to, state, replies);
+    remember::<W, T>(t, host, from, &key, &to, state, replies, frontend.host_ip_be);
     let new = tuple::<W>(host, &key, &to);
     if new.src_be != flow.ip.src_be {
         t.count(Counter::Hairpinned);
@@ -234,6 +241,29 @@ fn reply_state<W: Width, T: TablesOf<W>>(t: &T, host: &Host, key: &FlowKey<W::Ad
     entry.map_or(MISSING, |e| if shows::<W>(&e, key) { e.state } else { TAKEN })
 }
 
+/// Returns whether a known UDP flow to the relay address belongs to the frontend at `bound_ip_be`. The key lacks that
+/// address, so the reply entry stores it. Returns false if that entry is missing. If it has another address, it is
+/// overwritten, so that late replies are not translated.
+#[cfg_attr(target_arch = "bpf", inline(always))]
+fn keeps_relayed<W: Width, T: TablesOf<W>>(
+    t: &T,
+    host: &Host,
+    key: &FlowKey<W::Addr>,
+    to: &VipFlow<W::Addr>,
+    bound_ip_be: u32,
+) -> bool {
+    let reply = reply_key::<W>(host, key, to);
+    let Some(entry) = Addresses::<W>::vip_flow(t, &reply) else { return false };
+    // Before map ABI 19, the field holds the backend's id.
+    let is_same_frontend = entry.backend_id == bound_ip_be || entry.backend_id == to.backend_id;
+    if !is_same_frontend {
+        // This entry translates a reply to itself. It has expired, so that the client port is free again.
+        let last_seen_tick = to.last_seen_tick.wrapping_sub(timeout_ticks(key.proto, to.flow_state()) + 1);
+        Addresses::<W>::update_vip_flow(t, &reply, &VipFlow { last_seen_tick, ..*to });
+    }
+    is_same_frontend
+}
+
 /// A backend from the list, and a client port under which its replies are told apart.
 #[cfg_attr(target_arch = "bpf", inline(always))]
 fn choose<W: Width, H: Hook, T: TablesOf<W>>(
@@ -305,6 +335,10 @@ fn shows<W: Width>(entry: &VipFlow<W::Addr>, key: &FlowKey<W::Addr>) -> bool {
 }
 
 /// Writes both entries if either is missing, or a second old, or says another state. `replies` is the [`reply_state`].
+#[expect(
+    clippy::too_many_arguments,
+    reason = "inlined into each program; a struct of them would be built on the stack"
+)]
 #[cfg_attr(target_arch = "bpf", inline(always))]
 fn remember<W: Width, T: TablesOf<W>>(
     t: &T,
@@ -314,6 +348,7 @@ fn remember<W: Width, T: TablesOf<W>>(
     to: &VipFlow<W::Addr>,
     state: u32,
     replies: u32,
+    bound_ip_be: u32,
 ) {
     let now = t.cached_tick();
     let state = state::with_vip_backend(state, replies);
@@ -324,7 +359,7 @@ fn remember<W: Width, T: TablesOf<W>>(
         ip_be: key.dst_be,
         port_be: key.dst_port_be,
         client_port_be: key.src_port_be,
-        backend_id: to.backend_id,
+        backend_id: bound_ip_be,
         last_seen_tick: now,
         state,
     };

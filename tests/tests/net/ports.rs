@@ -1,7 +1,7 @@
 //! Published ports together with the host's own stack: its firewall, its sockets, Docker's bridges and outbound NAT.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -10,7 +10,7 @@ use remuda_agent::action::{
     Action, Backend, FrontendKey, FrontendSettings, HOST_PORT_ID, HostConfig, frontend_address, in_prefix,
 };
 use remuda_lab::netns;
-use remuda_tests::talk::{Mirror, ask_tcp, ask_udp};
+use remuda_tests::talk::{Mirror, ask_tcp, ask_udp, connect_udp, server_of};
 
 use crate::pair::{PREFIX6, Pair, VIP, address, backend_id, frontend, underlay, underlay6};
 
@@ -51,21 +51,7 @@ fn run(namespace: &str, script: &str) -> Result<String> {
 }
 
 fn connect(namespace: &str, to: (&str, u16)) -> Result<UdpSocket> {
-    connect_from(namespace, "0.0.0.0", to)
-}
-
-fn connect_from(namespace: &str, from: &str, to: (&str, u16)) -> Result<UdpSocket> {
-    let socket = netns::inside(namespace, || UdpSocket::bind((from, 0)))??;
-    socket.set_read_timeout(Some(LIMIT))?;
-    socket.connect(to)?;
-    Ok(socket)
-}
-
-fn server_of(socket: &UdpSocket) -> Result<String> {
-    socket.send(b"?")?;
-    let mut reply = [0; 64];
-    socket.recv(&mut reply)?;
-    Ok(String::from_utf8_lossy(&reply[..4]).into_owned())
+    connect_udp(namespace, "0.0.0.0", to)
 }
 
 #[test]
@@ -79,8 +65,8 @@ fn connected_udp_sockets_follow_when_their_backend_is_replaced() -> Result<()> {
     let sockets = [
         connect(&pair.container(1, 1), (VIP, TARGET))?,
         connect(&pair.host(1), ("127.0.0.1", 8080))?,
-        connect_from(&pair.host(1), "192.0.2.1", ("192.0.2.1", 8080))?,
-        connect_from(&pair.host(1), "192.0.2.1", (VIP, TARGET))?,
+        connect_udp(&pair.host(1), "192.0.2.1", ("192.0.2.1", 8080))?,
+        connect_udp(&pair.host(1), "192.0.2.1", (VIP, TARGET))?,
     ];
     for socket in &sockets {
         assert_eq!(server_of(socket)?, "h2c1");
@@ -109,7 +95,7 @@ fn the_hosts_udp_sockets_follow_the_backends_of_a_published_port_over_ipv6() -> 
     };
     let (own, other) = (underlay6(1).to_string(), underlay6(2).to_string());
     let ways = [("::", "::1"), ("::", &own), (&own, &own), ("::", &other)];
-    let open = || ways.map(|(from, to)| (connect_from(&pair.host(1), from, (to, 8080)).unwrap(), from, to));
+    let open = || ways.map(|(from, to)| (connect_udp(&pair.host(1), from, (to, 8080)).unwrap(), from, to));
     let early = open();
     for (socket, from, to) in &early {
         assert_eq!(server_of(socket).with_context(|| format!("{from} to {to}"))?, "h2c1");
@@ -143,14 +129,89 @@ fn the_ipv6_relay_address_leads_only_to_the_port_that_a_socket_has_dialled() -> 
     let config = HostConfig { published: vec![(6, 8080), (17, 8080)], dedicated6: vec![dedicated], ..pair.config(1) };
     let [_, shared] = published(8080, 1, &FrontendSettings::default());
     pair.apply(1, &[Action::SetHost(config), shared, frontend(key, 71, TARGET, &[backend_id(2, 2)])])?;
-    assert_eq!(server_of(&connect_from(&host, "::", ("::1", 8080))?)?, "h2c1");
-    assert_eq!(server_of(&connect_from(&host, "::", (&dedicated.to_string(), 8080))?)?, "h2c2");
+    assert_eq!(server_of(&connect_udp(&host, "::", ("::1", 8080))?)?, "h2c1");
+    assert_eq!(server_of(&connect_udp(&host, "::", (dedicated, 8080))?)?, "h2c2");
 
-    let relay = in_prefix(PREFIX6, RELAY_OCTETS.into()).to_string();
+    let relay = in_prefix(PREFIX6, RELAY_OCTETS.into());
     for namespace in [host, pair.container(1, 1)] {
-        let socket = connect_from(&namespace, "::", (&relay, 8080))?;
+        let socket = connect_udp(&namespace, "::", (relay, 8080))?;
         socket.set_read_timeout(Some(Duration::from_millis(500)))?;
         ensure!(server_of(&socket).is_err(), "{namespace} reaches the port by naming the relay address");
+    }
+    Ok(())
+}
+
+/// Port 8080 of host 1 at three addresses. The first has the key that all addresses share.
+fn at_three_addresses(protocol: u8) -> [(IpAddr, FrontendKey); 3] {
+    let own = |ip: IpAddr| (ip, FrontendKey::External { ip: frontend_address(ip), protocol, port: 8080 });
+    let first = (underlay(1).into(), FrontendKey::Published { protocol, port: 8080 });
+    [first, own([127, 0, 0, 1].into()), own(underlay6(1).into())]
+}
+
+/// A frontend that is bound to `ip`.
+fn bound((ip, key): (IpAddr, FrontendKey), id: u32, backends: &[u32], settings: FrontendSettings) -> Action {
+    let mut action = frontend(key, id, TARGET, backends);
+    if let Action::PutFrontend(frontend) = &mut action {
+        frontend.settings = FrontendSettings { host_ip: Some(frontend_address(ip)), ..settings };
+    }
+    action
+}
+
+#[test]
+fn the_hosts_udp_sockets_follow_the_backends_of_services_that_share_a_port_number() -> Result<()> {
+    let pair = Pair::with_ipv6(137)?;
+    pair.up()?;
+    let _mirrors = [mirror6(&pair, 2, 1)?, mirror6(&pair, 2, 2)?];
+    let ports = at_three_addresses(17);
+    // The first service has one container and the others have the other. They swap in the second round.
+    let container = |service: usize, round: usize| 1 + (usize::from(service > 0) + round) as u8 % 2;
+    let publish = |round| {
+        let backends = |service| [backend_id(2, container(service, round))];
+        let put = |service| bound(ports[service], 70 + service as u32, &backends(service), Default::default());
+        pair.apply(1, &[0, 1, 2].map(put))
+    };
+    pair.apply(1, &[Action::SetHost(HostConfig { published: vec![(17, 8080)], ..pair.config(1) })])?;
+    publish(0)?;
+    let open = |to: IpAddr| connect_udp(&pair.host(1), if to.is_ipv6() { "::" } else { "0.0.0.0" }, (to, 8080));
+    let (sockets, moving) = (ports.map(|(to, _)| open(to).unwrap()), open(ports[0].0)?);
+    for round in 0..2 {
+        publish(round)?;
+        for (service, socket) in sockets.iter().enumerate() {
+            assert_eq!(server_of(socket)?, format!("h2c{}", container(service, round)), "{}", ports[service].0);
+        }
+        for service in [0, 1, 0] {
+            moving.connect((ports[service].0, 8080))?;
+            assert_eq!(server_of(&moving)?, format!("h2c{}", container(service, round)), "the same source port");
+        }
+        let flow = |service: usize| {
+            let backend = SocketAddrV4::new(address(2, container(service, round)), TARGET);
+            (backend, SocketAddrV4::new(frontend_address(ports[service].0), 8080))
+        };
+        pair.apply(1, &[Action::MoveDatagrams([0, 1, 2].map(flow).into())])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_hosts_connections_to_a_sleeping_port_go_to_its_vip_in_both_families() -> Result<()> {
+    let pair = Pair::with_ipv6(144)?;
+    pair.up()?;
+    let _mirrors = [mirror6(&pair, 2, 1)?, mirror6(&pair, 2, 2)?];
+    pair.apply(1, &[Action::SetHost(HostConfig { published: vec![(6, 8080)], ..pair.config(1) })])?;
+    // Only the VIPs have backends, so an answer shows where the connection has gone.
+    for (n, port) in [1, 2, 2].into_iter().zip(at_three_addresses(6)) {
+        let (id, vip) = (u32::from(n), VIP.parse::<Ipv4Addr>()?);
+        let vip = Ipv4Addr::from_bits(vip.to_bits() + id);
+        let asleep =
+            FrontendSettings { wakes: true, waits_at: Some(SocketAddrV4::new(vip, TARGET)), ..Default::default() };
+        let port_id = 70 + id + u32::from(port.0.is_ipv6());
+        pair.apply(
+            1,
+            &[frontend(FrontendKey::Vip(vip), id, 0, &[backend_id(2, n)]), bound(port, port_id, &[], asleep)],
+        )?;
+        let dialled = SocketAddr::new(port.0, 8080);
+        let answer = ask_tcp(&pair.host(1), &dialled.to_string())?;
+        assert_eq!((answer.server, answer.peer), (format!("h2c{n}"), dialled));
     }
     Ok(())
 }
@@ -179,19 +240,19 @@ fn replace_with_host_networking(pair: &Pair, backend_host: u8) -> Result<()> {
         Mirror::start(&pair.host(backend_host), name, at.into())
     };
     pair.apply(1, &[Action::SetHost(HostConfig { published: vec![(17, 8080)], ..pair.config(1) })])?;
-    let old = start(300, "old ")?;
+    let old = start(300, "old")?;
     let sockets = [connect(&host, ("127.0.0.1", 8080))?, connect(&host, (&at.ip().to_string(), at.port()))?];
     for socket in &sockets {
-        assert_eq!(server_of(socket)?, "old ");
+        assert_eq!(server_of(socket)?, "old");
     }
     drop(old);
     pair.apply(1, &[set(&[]), Action::RemoveBackend { id: 300 }, Action::BreakFlows { peers: vec![at] }])?;
     for socket in &sockets {
         assert_eq!(server_of(socket).unwrap_err().downcast::<std::io::Error>()?.kind(), ErrorKind::ConnectionRefused);
     }
-    let _new = start(301, "new ")?;
+    let _new = start(301, "new")?;
     for socket in &sockets {
-        assert_eq!(server_of(socket)?, "new ");
+        assert_eq!(server_of(socket)?, "new");
     }
     Ok(())
 }

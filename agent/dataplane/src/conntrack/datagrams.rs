@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 
 use aya::maps::MapError;
-use remuda_abi::addr::{Ip6, PROTO_UDP};
+use remuda_abi::addr::{Ip6, PROTO_UDP, RELAY_IP_BE};
 use remuda_abi::flow::{Conntrack, FlowKey, KEY_ORIGINAL, Original, VipFlow};
 use remuda_abi::plain::Plain;
 use remuda_agent_model::action::frontend_address;
@@ -18,7 +18,11 @@ impl Breaker {
     pub fn move_datagrams(self, flows: &[(SocketAddrV4, SocketAddrV4)]) -> Result<(), KernelError> {
         let (host, what) = (self.host, || "move UDP flows to current backends");
         let raw = |at: &SocketAddrV4| (be(*at.ip()), at.port().to_be());
-        let flows: BTreeSet<_> = flows.iter().map(|(backend, frontend)| (raw(backend), raw(frontend))).collect();
+        // The flows of the host's own sockets have the relay address in place of the frontend's.
+        let both = |(backend, frontend): &(SocketAddrV4, SocketAddrV4)| {
+            [raw(frontend), (RELAY_IP_BE, frontend.port().to_be())].map(|dialled| (raw(backend), dialled))
+        };
+        let flows: BTreeSet<_> = flows.iter().flat_map(both).collect();
         let is_moved = |backend: (u32, u16), (ip_be, port_be): (u32, u16)| {
             [ip_be, 0].into_iter().any(|ip_be| flows.contains(&(backend, (ip_be, port_be))))
         };

@@ -1,6 +1,7 @@
 //! The balancer's maps as an agent before this one left them.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 
 use aya::Pod;
 use aya::maps::IterableMap;
@@ -95,6 +96,8 @@ fn frontend(key: &KeyValue, value: &FrontendValue, lists: &[u32], rings: &Rings)
             outside: None,
             dedicated6: None,
             wakes: value.flags & remuda_abi::frontend::FRONTEND_WAKES != 0,
+            waits_at: (value.vip_be != 0)
+                .then(|| SocketAddrV4::new(ip_of(value.vip_be), u16::from_be(value.vip_port_be))),
             port_handover: super::port_handover::step(value.flags),
             is_elsewhere: value.flags & FRONTEND_ELSEWHERE != 0,
             is_off_overlay: value.flags & FRONTEND_OFF_OVERLAY != 0,

@@ -360,6 +360,8 @@ fn place(
         host_ip_be: frontend.settings.host_ip.map_or(0, be),
         affinity_s: frontend.settings.affinity_s,
         client_rate: frontend.settings.client_rate,
+        vip_be: frontend.settings.waits_at.map_or(0, |at| be(*at.ip())),
+        vip_port_be: frontend.settings.waits_at.map_or(0, |at| at.port().to_be()),
         policy: frontend.settings.policy as u8,
         ..FrontendValue::default()
     };

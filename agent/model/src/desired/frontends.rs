@@ -1,7 +1,7 @@
 //! Who can be dialled, and who serves it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
@@ -124,6 +124,21 @@ fn host_ip(port: &ServicePort, name: Name, check: &mut Checker) -> Option<Ipv4Ad
         .then(|| crate::action::frontend_address(check.record(name).address("ports.host_ip", &port.host_ip)))
 }
 
+/// The VIP and port that lead to the backends of a published `port`, if its clients wait for a sleeping service.
+fn waits_at(service: &Service, port: &ServicePort, is_balancer: bool) -> Option<SocketAddrV4> {
+    if !service.wakes || port.protocol != "tcp" {
+        return None;
+    }
+    // If a balancer publishes a port under several numbers, only one of these records has the port at the VIP.
+    let is_at_vip = |other: &&ServicePort| {
+        other.source != 0
+            && (&other.protocol, other.target, &other.backend_services)
+                == (&port.protocol, port.target, &port.backend_services)
+    };
+    let number = if is_balancer { service.ports.iter().find(is_at_vip)?.source } else { port.target };
+    Some(SocketAddrV4::new(service.vip.parse().ok()?, number.try_into().ok()?))
+}
+
 /// A port of one container leaves nothing to choose; who may use it is said by its service, which has been checked.
 fn host_port_settings(service: Option<&Service>) -> FrontendSettings {
     let ranges = service.iter().flat_map(|service| &service.source_ranges);
@@ -233,6 +248,7 @@ impl Frontends {
                 },
                 outside: self.for_outside(port, &backends, &draining).map(Box::new),
                 is_local: port.is_local,
+                waits_at: waits_at(service, port, is_balancer),
                 ..outside.clone()
             };
             let is_empty = |members: &Members| members.backends.is_empty();

@@ -83,8 +83,12 @@ pub struct Frontend {
     pub host_ip_be: u32,
     /// New flows per second from one outside client ([`crate::sources`]); 0 = no limit.
     pub client_rate: u32,
+    /// For a published port with [`FRONTEND_WAKES`]: the VIP and port that lead to the same backends; 0 = none.
+    pub vip_be: u32,
+    pub vip_port_be: u16,
+    pub vip_pad: u16,
 }
-plain!(Frontend = 44 / 4);
+plain!(Frontend = 52 / 4);
 
 /// How a backend is chosen.
 #[repr(u8)]

@@ -93,7 +93,7 @@ pub(crate) fn resolve_port_conflict<W: Width, H: Hook, T: TablesOf<W>>(
             Err(_) => (),
         }
     }
-    remember::<W, T>(t, host, from, &key, &to, state::of_client(to.state, key.proto, flags), replies);
+    remember::<W, T>(t, host, from, &key, &to, state::of_client(to.state, key.proto, flags), replies, 0);
     nat::rewrite(p, flow, &tuple::<W>(host, &key, &to))
 }
 

@@ -24,7 +24,6 @@ mod program;
 mod protection;
 pub mod registry;
 mod service;
-mod shared_numbers;
 mod sidekicks;
 mod traffic;
 pub mod volumes;
@@ -116,15 +115,9 @@ pub fn unconfirmed(state: &State, spec: &StackSpec) -> Vec<FieldError> {
 pub fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let powers = powers(state, spec).into_iter().map(|(service, use_)| format!("service {service} {}", use_.words));
     let unused = spec.services.iter().filter_map(|(name, service)| program::unused(state, name, service));
-    let others = [
-        crate::encryption::warnings,
-        policy::warnings,
-        balance::warnings,
-        waking::warnings,
-        host_network::warnings,
-        shared_numbers::warnings,
-    ]
-    .map(|warnings| warnings(state, spec));
+    let others =
+        [crate::encryption::warnings, policy::warnings, balance::warnings, waking::warnings, host_network::warnings]
+            .map(|warnings| warnings(state, spec));
     powers.chain(unused).chain(others.concat()).collect()
 }
 

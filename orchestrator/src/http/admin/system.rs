@@ -20,7 +20,7 @@ use crate::pki::token;
 
 /// The wire format and map layout this release's agents have (`abi/`).
 const WIRE_FORMAT: u32 = 1;
-const MAP_ABI: u32 = 18;
+const MAP_ABI: u32 = 19;
 
 /// Show the server's versions
 #[utoipa::path(get, path = "/v1/version", tag = "system", operation_id = "show_version",

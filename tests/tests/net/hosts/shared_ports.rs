@@ -1,10 +1,8 @@
 //! Services that publish one port number at different addresses.
 
-use std::net::UdpSocket;
-
 use anyhow::Result;
-use remuda_lab::{netns, wait_for, wait_until};
-use remuda_tests::talk::{ask_tcp, ask_udp};
+use remuda_lab::{wait_for, wait_until};
+use remuda_tests::talk::{ask_tcp, ask_udp, connect_udp, server_of};
 
 use super::site::{Site, limit, reach};
 
@@ -14,20 +12,6 @@ fn service(name: &str, host: &str, address: &str, more: &str) -> String {
         "  {name}: {{command: [sleep, '86400'], ports: ['{address}:8080:80', '{address}:8080:80/udp'], {more} \
          deploy: {{placement: {{constraints: ['node.hostname == {host}']}}}}}}\n"
     )
-}
-
-fn connect(namespace: &str, to: &str) -> Result<UdpSocket> {
-    let socket = netns::inside(namespace, || UdpSocket::bind("0.0.0.0:0"))??;
-    socket.connect(to)?;
-    socket.set_read_timeout(Some(limit()))?;
-    Ok(socket)
-}
-
-fn ask(socket: &UdpSocket) -> Result<String> {
-    socket.send(b"?")?;
-    let mut answer = [0; 64];
-    let len = socket.recv(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer[..len]).into_owned())
 }
 
 #[test]
@@ -46,10 +30,11 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
         service("d", "h2", "127.0.0.1", ""),
     ]
     .concat();
-    let _early = connect(&site.ns("h1"), "127.0.0.1:8080")?;
+    let (client, host) = (site.ns("c"), site.ns("h1"));
+    let connect = |to: &str| connect_udp(&host, "0.0.0.0", to);
+    let _early = connect("127.0.0.1:8080")?;
     site.up(&format!("services:\n{}{rest}", service("a", "h2", "192.168.1.2", "")))?;
     let containers = ["a", "b", "c", "d"].map(|name| site.serve_in(name).unwrap());
-    let (client, host) = (site.ns("c"), site.ns("h1"));
     let check = |ways: &[(&str, &str)]| -> Result<()> {
         for (to, server) in ways {
             let everywhere = [&host, &client, &containers[3].ns];
@@ -57,7 +42,7 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
                 reach(from, to, server)?;
                 assert_eq!(ask_udp(from, to)?.server, *server, "{from} to {to}");
             }
-            assert!(ask(&connect(&host, to)?)?.starts_with(server), "a connected socket to {to}");
+            assert_eq!(server_of(&connect(to)?)?, *server, "a connected socket to {to}");
         }
         Ok(())
     };
@@ -65,14 +50,15 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
         [("192.168.1.2:8080", "a"), ("192.168.1.50:8080", "b"), ("192.168.2.2:8080", "c"), ("127.0.0.1:8080", "d")];
     check(&ways)?;
     // One source port reaches each service in turn.
-    let moving = connect(&host, ways[0].0)?;
-    for (to, server) in &ways[..3] {
+    let moving = connect(ways[0].0)?;
+    for (to, server) in &ways {
         moving.connect(to)?;
-        assert!(ask(&moving)?.starts_with(server), "a socket that connects again, to {to}");
+        assert_eq!(server_of(&moving)?, *server, "a socket that connects again, to {to}");
     }
     assert_eq!(site.log("h1").matches("to 127.0.0.1:8080 before that port was published").count(), 1);
     assert!(!site.log("h2").contains("before that port was published"));
-    let of_first = connect(&host, ways[0].0)?;
+    let (of_first, of_second) = (connect(ways[0].0)?, connect(ways[1].0)?);
+    assert_eq!(server_of(&of_second)?, "b");
 
     let private = "  a: {command: [sleep, '86400'], deploy: {placement: {constraints: ['node.hostname == h2']}}}\n";
     site.up(&format!("services:\n{private}{rest}"))?;
@@ -83,9 +69,10 @@ fn each_address_leads_to_its_own_service_also_after_the_first_is_gone() -> Resul
     check(&ways[1..])?;
     of_first.set_nonblocking(true)?;
     assert!(of_first.recv(&mut [0; 64]).is_err(), "a socket of the first service has reached another");
+    assert_eq!(server_of(&of_second)?, "b", "a socket keeps its service when that takes the shared key");
 
     let peer = format!("{}:80", containers[0].ip);
-    let _direct = connect(&host, &peer)?;
+    let _direct = connect(&peer)?;
     site.remuda("scale s/a=0")?;
     let warning = format!("to {peer}; their sends fail");
     wait_until("the disconnected socket is reported", limit(), || site.log("h1").contains(&warning))?;

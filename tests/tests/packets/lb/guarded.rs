@@ -2,10 +2,11 @@
 //! shared with another program; and the relay address.
 
 use crate::{datapath::*, frame::*, frame6::*, world::*};
+use aya::maps::HashMap;
 use remuda_abi::{
     addr::*,
     counter::{Counter, DropReason},
-    flow::{FlowKey, KEY_ORIGINAL},
+    flow::{FlowKey, KEY_ORIGINAL, VipFlow},
     frontend::*,
     names::{map, program},
 };
@@ -100,6 +101,49 @@ fn the_hosts_stack_reaches_a_published_port_at_the_relay_address() {
     d.from(d.at.c1, udp(C1, 53, HOST, 50_000)).verdict(REDIRECTED).packet(reply);
     from_host(&mut d, udp(OUTSIDE, 50_000, RELAY_OCTETS, AT_C1)).dropped(DropReason::MartianDestination);
     from_host(&mut d, udp(HOST, 50_000, RELAY_OCTETS, 9)).dropped(DropReason::MartianDestination);
+}
+
+#[test]
+fn a_relayed_udp_flow_keeps_its_backend_only_for_the_same_bound_address() {
+    let mut d = guarded(FRONTEND_BOUND, H1);
+    let to = |ip, frame: Frame| frame.source_mac(GATEWAY_MAC).destination_mac(endpoint_mac(ip_be(ip)));
+    let reaches = |d: &mut Datapath, ip| {
+        from_host(d, udp(HOST, 50_000, RELAY_OCTETS, AT_C1)).packet(to(ip, udp(HOST, 50_000, ip, 53)));
+    };
+    let publish = |d: &mut Datapath, host_ip, backend| {
+        let port = d.model.frontends.get_mut(&FrontendKey::published(VNI, AT_C1.to_be(), PROTO_UDP)).unwrap();
+        (port.host_ip_be, port.list_base, port.list_count) = (ip_be(host_ip), d.model.lists.len() as u32, 1);
+        d.model.lists.push(backend);
+        d.write_tables().unwrap();
+    };
+    reaches(&mut d, C1);
+    publish(&mut d, H1, ON_C2);
+    reaches(&mut d, C1);
+
+    // The entries as a build before map ABI 19 wrote them.
+    d.model.vip_flows.borrow_mut().values_mut().for_each(|entry| entry.backend_id = ON_C1);
+    d.rewrite::<FlowKey, VipFlow>(map::VIPFLOWS4, |entry| entry.backend_id = ON_C1).unwrap();
+    d.age(1).unwrap();
+    reaches(&mut d, C1);
+
+    publish(&mut d, [127, 0, 0, 1], ON_C2);
+    reaches(&mut d, C2);
+    let late_reply = || udp(C1, 53, HOST, 50_000);
+    d.from(d.at.c1, late_reply()).packet(to(HOST, late_reply()));
+
+    // The client's port is free again after each change.
+    for (host_ip, backend, ip) in [(H1, ON_C1, C1), ([127, 0, 0, 1], ON_C2, C2)].repeat(5) {
+        publish(&mut d, host_ip, backend);
+        reaches(&mut d, ip);
+    }
+
+    // Without its reply entry, the flow's address is unknown.
+    let is_of_c2 = |key: &FlowKey| key.src_be == ip_be(C2);
+    let (reply, _) = d.model.vip_flows.borrow_mut().extract_if(|key, _| is_of_c2(key)).next().unwrap();
+    let mut flows: HashMap<_, Raw<FlowKey>, Raw<VipFlow>> = d.ebpf.map_mut(map::VIPFLOWS4).unwrap().try_into().unwrap();
+    flows.remove(&Raw(reply)).unwrap();
+    publish(&mut d, H1, ON_C1);
+    reaches(&mut d, C1);
 }
 
 #[test]

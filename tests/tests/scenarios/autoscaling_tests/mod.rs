@@ -80,9 +80,9 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
     let (h1, h2) = (&fleet.lab.host("h1").unwrap().underlay_ip, &fleet.lab.host("h2").unwrap().underlay_ip);
     let services = [
         sleeper("web", "0.3", "ports: ['8081:8000']", ""),
-        sleeper("local", "0.3", "ports: ['8082:8000']", ""),
         sleeper("older", "0", &format!("ports: ['{h1}:8084:8000']"), ""),
         sleeper("younger", "0", &format!("ports: ['{h2}:8084:8000']"), ""),
+        sleeper("youngest", "0.3", "ports: ['127.0.0.1:8084:8000']", ""),
         sleeper("named", "0.3", "", ", health_check: {port: 8000, interval: 200, healthy_threshold: 1}"),
         sleeper("inner", "0.3", "", ""),
         sleeper("busy", "0", "ports: ['8083:8000']", ""),
@@ -90,7 +90,7 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
     fleet.deploy("s", &format!("services:\n  app: {{command: [sleep, '600']}}\n{}", services.concat())).unwrap();
     let vip = service(fleet, "inner");
     let kept = open(fleet, "client", &format!("{h1}:8083")).unwrap();
-    wait_asleep(fleet, &["web", "local", "older", "younger", "named", "inner"]);
+    wait_asleep(fleet, &["web", "older", "younger", "youngest", "named", "inner"]);
 
     let table = fleet.remuda(&["services"]).unwrap();
     assert!(table.matches("sleeping").count() == 6 && !table.contains("degraded"), "{table}");
@@ -102,7 +102,7 @@ fn idle_services_sleep_and_the_first_connection_only_waits() {
     let by_name = ["exec", "s-app-1", "--", "curl", "-fsS", "-m", "20", "--noproxy", "*", "http://named.s:8000/"];
     wake(&[
         ("to a published port", &|| open(fleet, "client", &format!("{h1}:8081")).map(drop)),
-        ("to a published port on loopback", &|| open(fleet, "h2", "127.0.0.1:8082").map(drop)),
+        ("to a published port on loopback", &|| open(fleet, "h2", "127.0.0.1:8084").map(drop)),
         ("to a port number that two services share", &|| open(fleet, "client", &format!("{h2}:8084")).map(drop)),
         ("to a VIP from a host", &|| open(fleet, "h1", &format!("{}:8000", text(&vip, "vip"))).map(drop)),
         ("to a name from a container", &|| fleet.remuda(&by_name).map(drop)),
@@ -238,6 +238,8 @@ fn a_docker_container_wakes_behind_a_balancer_after_an_agent_restart() {
         }
         wake(&[(name, &|| open(fleet, "client", &format!("{h2}:{port}")).map(drop))]);
     }
+    wait_asleep(fleet, &["web"]);
+    wake(&[("from a host to a balancer", &|| open(fleet, "h2", "127.0.0.1:8090").map(drop))]);
 }
 
 #[test]
@@ -250,6 +252,10 @@ fn an_ipv6_connection_wakes_a_service_with_a_network_policy() {
   web:
     command: [python3, -m, http.server, --bind, '::', '8000']
     x-remuda: {idle: 1s, policy: {ingress: [{service: app}]}}
+  local:
+    command: [python3, -m, http.server, --bind, '::', '8000']
+    ports: ['8081:8000']
+    x-remuda: {idle: 1s}
 ";
     fleet.deploy("s", file).unwrap();
     for family in ["-6", "-4"] {
@@ -259,4 +265,7 @@ fn an_ipv6_connection_wakes_a_service_with_a_network_policy() {
         wake(&[(&format!("to Python with curl {family}"), &|| fleet.remuda(&curl).map(drop))]);
         wait_until("the SYN is counted", LIMIT, || replayed(fleet) > before).unwrap();
     }
+    wait_asleep(fleet, &["local"]);
+    let curl = ["curl", "-gfsSI", "-m", "20", "--noproxy", "*", "http://[::1]:8081/"];
+    wake(&[("from a host over IPv6", &|| netns::output(&fleet.lab.host("h1")?.netns, &curl).map(drop))]);
 }

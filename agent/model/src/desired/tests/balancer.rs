@@ -47,6 +47,25 @@ fn a_balancers_ports_lead_to_the_endpoints_of_its_targets_and_its_vip_to_nobody_
 }
 
 #[test]
+fn a_published_tcp_port_of_a_service_that_wakes_names_the_same_port_at_the_vip() {
+    let mut assignment = with_balancer();
+    let first = assignment.services[1].ports[0].clone();
+    assignment.services[1].ports.extend([
+        Port { published: 8089, frontend_id: 10, source: 0, ..first.clone() },
+        Port { protocol: "udp".into(), frontend_id: 11, ..first },
+    ]);
+    let waits_at = |assignment: &Assignment| {
+        let desired = ok(assignment);
+        [(6, 8080), (6, 8088), (6, 8089), (17, 8088)]
+            .map(|(protocol, port)| desired.frontends[&FrontendKey::Published { protocol, port }].settings.waits_at)
+    };
+    assert_eq!(waits_at(&assignment), [None; 4]);
+    assignment.services.iter_mut().for_each(|service| service.wakes = true);
+    let at = |text: &str| text.parse().ok();
+    assert_eq!(waits_at(&assignment), [at("10.43.0.1:80"), at("10.43.0.2:80"), at("10.43.0.2:80"), None]);
+}
+
+#[test]
 fn targets_of_a_balancer_drain_and_fall_silent_there_as_at_home() {
     let mut assignment = with_balancer();
     let endpoint = &mut assignment.endpoints[1];

@@ -1,4 +1,4 @@
-//! Warnings for a service with `idle`: the clients that wake it unexpectedly, and those that cannot wake it.
+//! The warning for a service with `idle` that denied clients can wake.
 
 use remuda_api::policy::{EnvironmentPolicy, PolicyMode};
 use remuda_api::spec::{ServiceSpec, StackSpec};
@@ -7,8 +7,6 @@ use super::shown;
 use crate::state::State;
 
 const DENIED_CLIENTS: &str = "a client that network policy denies cannot connect, but can still wake the service";
-const ONLY_IPV4: &str =
-    "a host's own processes wake it only over IPv4, so give a proxy on a host an IPv4 address to connect to";
 
 pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let is_enforced = state.fleet.settings.policy_mode == PolicyMode::Enforce;
@@ -16,46 +14,34 @@ pub(super) fn warnings(state: &State, spec: &StackSpec) -> Vec<String> {
     let of = |(name, service): (&String, &ServiceSpec)| {
         let service_denies = service.policy.mode == PolicyMode::Enforce && service.policy.ingress.is_some();
         let denies_clients = is_enforced && (environment_denies || service_denies);
-        let is_published = service.ports.iter().any(|port| port.published.is_some() || port.auto_publish);
-        let lines = [
-            denies_clients.then_some(DENIED_CLIENTS),
-            (is_published && state.fleet.prefix6.is_some()).then_some(ONLY_IPV4),
-        ];
-        Vec::from_iter(lines.into_iter().flatten().map(|line| format!("service {}: {line}", shown(name))))
+        denies_clients.then(|| format!("service {}: {DENIED_CLIENTS}", shown(name)))
     };
-    spec.services.iter().filter(|(_, service)| service.idle_ms.is_some()).flat_map(of).collect()
+    spec.services.iter().filter(|(_, service)| service.idle_ms.is_some()).filter_map(of).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use remuda_api::spec::PortSpec;
-
     use super::*;
 
     #[test]
-    fn only_an_idle_service_with_an_enforced_policy_or_an_ipv6_port_gets_a_warning() {
-        let lines = |state: &State, service: &ServiceSpec| {
+    fn only_an_idle_service_with_an_enforced_policy_gets_a_warning() {
+        let warns = |state: &State, service: &ServiceSpec| {
             let mut spec = StackSpec::default();
             spec.services.insert("web".into(), service.clone());
-            let all = super::super::warnings(state, &spec);
-            ["policy denies", "only over IPv4"].map(|part| all.iter().any(|line| line.contains(part)))
+            super::super::warnings(state, &spec).iter().any(|line| line.contains("policy denies"))
         };
-        let (ipv4, mut ipv6) = (State::default(), State::default());
-        Arc::make_mut(&mut ipv6.fleet).prefix6 = Some("fd00::/96".parse().unwrap());
-        let mut web = ServiceSpec { idle_ms: Some(60_000), ..ServiceSpec::default() };
-        assert_eq!(lines(&ipv6, &web), [false, false]);
-        web.ports.push(PortSpec { target: 80, published: Some(8080), ..PortSpec::default() });
-        web.policy.ingress = Some(Vec::new());
-        assert_eq!([lines(&ipv4, &web), lines(&ipv6, &web)], [[true, false], [true, true]]);
-        let mut audited = State::default();
+        let (enforced, mut audited) = (State::default(), State::default());
         Arc::make_mut(&mut audited.fleet).settings.policy_mode = PolicyMode::Audit;
-        assert_eq!(lines(&audited, &web), [false, false]);
+        let mut web = ServiceSpec { idle_ms: Some(60_000), ..ServiceSpec::default() };
+        assert!(!warns(&enforced, &web));
+        web.policy.ingress = Some(Vec::new());
+        assert_eq!([warns(&enforced, &web), warns(&audited, &web)], [true, false]);
         web.policy.mode = PolicyMode::Audit;
-        assert_eq!(lines(&ipv6, &web), [false, true]);
+        assert!(!warns(&enforced, &web));
         (web.policy.mode, web.idle_ms) = (PolicyMode::Enforce, None);
-        assert_eq!(lines(&ipv6, &web), [false, false]);
+        assert!(!warns(&enforced, &web));
     }
 
     #[test]
