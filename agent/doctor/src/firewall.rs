@@ -100,10 +100,7 @@ fn unread(why: &str) -> Finding {
 
 /// The output rule that keeps this host's programs from the relay address, if there is one.
 fn relay(ruleset: &Ruleset, is_agent_here: bool) -> Option<Finding> {
-    let by = ["udp", "tcp"].into_iter().find_map(|protocol| match walk(ruleset, &Packet::to_relay(protocol)) {
-        Fate::Passes => None,
-        Fate::Dropped { by } | Fate::Unsure { by } => Some(by),
-    })?;
+    let (Fate::Dropped { by } | Fate::Unsure { by }) = walk(ruleset, &Packet::to_relay()) else { return None };
     // The agent may add its own rule to iptables when it starts.
     if !is_agent_here && by.starts_with("a rule of chain ip filter ") {
         return None;
@@ -111,7 +108,7 @@ fn relay(ruleset: &Ruleset, is_agent_here: bool) -> Option<Finding> {
     let ip = Ipv4Addr::from(RELAY_OCTETS);
     Some(SECTION.warn(
         "firewall-output",
-        format!("{by} drops traffic to {ip}: this host's programs cannot reach published UDP ports or wake a service"),
+        format!("{by} drops traffic to {ip}: this host's programs cannot reach published UDP ports"),
         format!("{} ip daddr {ip} accept", insert(&by, "output")),
     ))
 }

@@ -111,9 +111,9 @@ impl Packet {
         }
     }
 
-    /// From a program of this host to the relay address. It is the only packet without an input interface.
-    pub(super) fn to_relay(protocol: &str) -> Self {
-        Self { hooks: ["output"; 2], ..Self::forward("", HOST_DEVICE, protocol, None) }
+    /// A datagram from a program of this host to the relay address. It is the only packet without an input interface.
+    pub(super) fn to_relay() -> Self {
+        Self { hooks: ["output"; 2], ..Self::forward("", HOST_DEVICE, "udp", None) }
     }
 
     /// Through this host.

@@ -71,6 +71,12 @@ fn reaches_the_relay_address(site: &Site) -> Result<()> {
     answers()?;
     assert!(site.firewall_findings()?.is_empty());
 
+    // Only UDP sockets use the address.
+    let chain = "chain out { type filter hook output priority 0; ip daddr 169.254.0.0/16 meta l4proto tcp reject; }";
+    site.sh("h1", &format!("nft 'table inet tcp_only {{ {chain}; }}'"))?;
+    assert!(site.firewall_findings()?.is_empty());
+    site.sh("h1", "nft delete table inet tcp_only")?;
+
     let chain = "chain out { type filter hook output priority 0; ip daddr 169.254.0.0/16 reject; }";
     site.sh("h1", &format!("nft 'table inet wall {{ {chain}; }}'"))?;
     assert!(netns::inside(&site.ns("h1"), ask)?.is_err());
