@@ -18,7 +18,8 @@ impl Breaker {
     pub fn move_datagrams(self, flows: &[(SocketAddrV4, SocketAddrV4)]) -> Result<(), KernelError> {
         let (host, what) = (self.host, || "move UDP flows to current backends");
         let raw = |at: &SocketAddrV4| (be(*at.ip()), at.port().to_be());
-        // The flows of the host's own sockets have the relay address in place of the frontend's.
+        // The flows of the host's own sockets have the relay address in place of the frontend's. This also matches
+        // such flows to the same backend and port number at another address, which then only choose again.
         let both = |(backend, frontend): &(SocketAddrV4, SocketAddrV4)| {
             [raw(frontend), (RELAY_IP_BE, frontend.port().to_be())].map(|dialled| (raw(backend), dialled))
         };
