@@ -14,7 +14,7 @@ const INPUT_RULES: [&str; 5] = [
     "-i remuda0 -p tcp -m tcp --dport 8450 -j ACCEPT",
     "-i remuda0 -p icmp -j ACCEPT",
 ];
-/// The host's own programs reach published ports through the relay address, and containers' names through the DNS server.
+/// The host's own programs reach published UDP ports through the relay address, and containers' names through the DNS server.
 const OUTPUT_RULES: [&str; 2] = ["-d 169.254.1.3/32 -j ACCEPT", "-d 169.254.169.250/32 -j ACCEPT"];
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// Rules at which a chain starts to log and reject everything that is left.

@@ -71,7 +71,7 @@ fn reaches_the_relay_address(site: &Site) -> Result<()> {
     answers()?;
     assert!(site.firewall_findings()?.is_empty());
 
-    // Only UDP sockets use the address.
+    // The host's own programs send only UDP to the address.
     let chain = "chain out { type filter hook output priority 0; ip daddr 169.254.0.0/16 meta l4proto tcp reject; }";
     site.sh("h1", &format!("nft 'table inet tcp_only {{ {chain}; }}'"))?;
     assert!(site.firewall_findings()?.is_empty());
