@@ -132,7 +132,19 @@ fn a_deployment_fails_if_a_port_cannot_be_opened_and_succeeds_once_it_fits() {
     let is_full = || Ok(fleet.lab.log("h1", usize::MAX).contains("the ring arena is full").then_some(()));
     remuda_lab::wait_for("the memory is full", std::time::Duration::from_secs(60), is_full).unwrap();
     let app = "services: {web: {command: [sleep, '86400'], ports: ['9000:7000']}}";
-    let error = fleet.deploy("app", app).unwrap_err().to_string();
+    let path = fleet.file("app.yml", app).unwrap().display().to_string();
+    let up = || fleet.lab.remuda(&["up", "-f", &path, "-s", "app"]).unwrap();
+    let mut output = up();
+    // `up` waits only three seconds for a host's confirmation, and a busy host can report the failure later.
+    if output.status.success() {
+        assert!(String::from_utf8_lossy(&output.stderr).contains("not yet been confirmed by h1"), "{output:?}");
+        let is_reported =
+            || fleet.remuda(&["services", "-o", "json"]).unwrap().contains("port 9000/tcp cannot be opened");
+        remuda_lab::wait_until("the failure is reported", std::time::Duration::from_secs(60), is_reported).unwrap();
+        output = up();
+    }
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{error}");
     assert!(error.contains("app/web is not reachable: port ") && error.contains("cannot be opened on h1"), "{error}");
     let error = fleet.remuda(&["rollout", "status", "app/web"]).unwrap_err().to_string();
     assert!(error.contains("cannot be opened on h1"), "{error}");

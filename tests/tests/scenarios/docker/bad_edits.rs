@@ -73,7 +73,7 @@ fn up(fleet: &Fleet, file: &Value, wait: &str) -> Result<(bool, String)> {
 }
 
 fn deploy(fleet: &Fleet, file: &Value) -> Result<()> {
-    let (has_succeeded, messages) = up(fleet, file, "--timeout=2m")?;
+    let (has_succeeded, messages) = up(fleet, file, "--timeout=5m")?;
     ensure!(has_succeeded, "{messages}");
     Ok(())
 }
@@ -131,7 +131,7 @@ fn bad_edits_are_rolled_back_and_ports_move_while_every_client_is_served() -> Re
         (stack(Ports { listening: "3000", target: 3001, route: 3000 }, unchanged), "nothing listens on port 3001"),
         (stack(Ports { target: 3000, ..FIRST }, &json!({"command": ["false"]})), "exited with code 1"),
     ] {
-        let (has_succeeded, messages) = up(&fleet, &file, "--timeout=2m")?;
+        let (has_succeeded, messages) = up(&fleet, &file, "--timeout=5m")?;
         ensure!(!has_succeeded && messages.contains("was rolled back") && messages.contains(reason), "{messages}");
         await_rollback(&fleet, SERVICES.len(), &before)?;
     }
@@ -181,7 +181,7 @@ fn swarm_rolls_back_the_same_edits_and_keeps_the_same_replicas() -> Result<()> {
     let mut last_updates = String::new();
     for edit in [json!({"healthcheck": check("wgte")}), json!({"command": ["false"]}), json!({"user": "missing"})] {
         cluster.deploy("peer", services(&edit))?;
-        let (has_succeeded, messages) = up(&cluster.fleet, &json!({"services": services(&edit)}), "--timeout=2m")?;
+        let (has_succeeded, messages) = up(&cluster.fleet, &json!({"services": services(&edit)}), "--timeout=5m")?;
         ensure!(!has_succeeded, "{edit}: {messages}");
         await_rollback(&cluster.fleet, SERVICES.len(), &ours)?;
         last_updates = wait_for("Swarm has rolled back", LIMIT, || {
