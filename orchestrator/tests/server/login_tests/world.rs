@@ -138,7 +138,10 @@ impl World {
         }
         read_files(self.fleet.dir.path(), &mut places);
         for secret in self.secrets.lock().unwrap().iter() {
-            let found: Vec<_> = places.iter().filter(|(_, text)| text.contains(secret)).map(|(name, _)| name).collect();
+            // A snapshot is a backup, which includes `admin.key`. The server takes one if the test runs for long enough.
+            let is_expected = |name: &str| *secret == self.fleet.api.key && name.contains("/snapshots/");
+            let found = places.iter().filter(|(name, text)| text.contains(secret) && !is_expected(name));
+            let found: Vec<_> = found.map(|(name, _)| name).collect();
             assert!(found.is_empty(), "`{secret}` is in {found:?}");
         }
     }
