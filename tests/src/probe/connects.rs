@@ -13,6 +13,8 @@ use crate::lookup::look_up;
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// One that waits for an answer must not keep the others from being tried.
 const WORKERS: usize = 4;
+/// Below this rate there are only two workers, so that several clients fit into a server's short accept queue.
+const LOW_RATE: u32 = 5;
 
 /// Whom to connect to.
 #[derive(Clone, Debug)]
@@ -61,10 +63,11 @@ impl Connects {
         exchange: impl Fn(SocketAddr) -> std::io::Result<String> + Clone + Send + Sync + 'static,
     ) -> Result<Connects> {
         let target = Target::of(to);
-        let pause = Duration::from_secs(WORKERS as u64) / per_second.max(1);
-        let crew = Crew::start(namespace, WORKERS, move |is_over, index| {
+        let workers = if per_second < LOW_RATE { 2 } else { WORKERS };
+        let pause = Duration::from_secs(workers as u64) / per_second.max(1);
+        let crew = Crew::start(namespace, workers, move |is_over, index| {
             let mut tally = Tally::new("");
-            std::thread::sleep(pause / WORKERS as u32 * index as u32);
+            std::thread::sleep(pause / workers as u32 * index as u32);
             repeat(is_over, pause, || {
                 let at = Instant::now();
                 tally.count(at, ask(&target, &exchange).map(drop));

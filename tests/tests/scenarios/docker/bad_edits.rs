@@ -95,6 +95,8 @@ fn await_rollback(fleet: &Fleet, count: usize, before: &BTreeMap<String, Value>)
 }
 
 /// Clients of each service's name, VIP, published port and route.
+///
+/// Four of them share one `httpd`, whose accept queue holds ten connections. At this rate, they have eight workers.
 fn start_clients(fleet: &Fleet) -> Result<Vec<Connects>> {
     let (inside, outside) = (fleet.netns("s-client-1")?, fleet.lab.netns("client")?);
     let (services, mut clients) = (fleet.list(&["services"])?, Vec::new());
