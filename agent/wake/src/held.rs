@@ -1,10 +1,11 @@
 //! Finds the services for which clients are waiting, and delivers their SYNs when there is a backend.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use remuda_abi::addr::RELAY_OCTETS;
 use remuda_abi::counter::DropReason;
 use remuda_abi::event::{Event, EventKind};
 use remuda_agent_dataplane::replay::{Arrival, replay};
@@ -126,8 +127,11 @@ async fn deliver(syns: Vec<Arrival>) {
 /// The services behind the frontend that a dropped SYN was addressed to.
 fn awaited(watched: &Watched, to: SocketAddr) -> Option<Vec<u32>> {
     let (vip, port) = (last_word(to.ip()).to_string(), u32::from(to.port()));
-    let is_published =
-        |rule: &ServicePort| rule.published == port && (rule.host_ip.is_empty() || rule.host_ip.parse() == Ok(to.ip()));
+    // The relay address stands for the oldest service with that port number, which comes first here.
+    let is_relayed = to.ip() == IpAddr::from(RELAY_OCTETS);
+    let is_published = |rule: &ServicePort| {
+        rule.published == port && (is_relayed || rule.host_ip.is_empty() || rule.host_ip.parse() == Ok(to.ip()))
+    };
     let behind = |service: &Service, matches: &dyn Fn(&ServicePort) -> bool| {
         let rule = service.ports.iter().find(|one| one.protocol == "tcp" && matches(one))?;
         Some(if service.kind == "balancer" { rule.backend_services.clone() } else { vec![service.id] })
@@ -154,6 +158,7 @@ mod autoscaling_tests {
             watched.services.insert(id, Service { id, vip, wakes: true, ports: vec![port], ..Service::default() });
         }
         for (to, id) in [
+            ("169.254.1.3:80", Some(1)),
             ("169.254.1.3:81", Some(4)),
             ("192.0.2.7:80", Some(2)),
             ("[2001:db8::7]:80", Some(3)),

@@ -16,7 +16,10 @@ use remuda_abi::{
     },
     admission::Budget,
     counter::DropReason,
-    frontend::{Backend, FRONTEND_BOUND, FRONTEND_OFF_OVERLAY, Frontend, FrontendKey, Policy, backend_port_be},
+    frontend::{
+        Backend, FRONTEND_BOUND, FRONTEND_DEDICATED, FRONTEND_OFF_OVERLAY, FRONTEND_WAKES, Frontend, FrontendKey,
+        Policy, backend_port_be,
+    },
     host::HOST_RESCUES,
     load::COUNTED_ADAPTIVE,
     netpolicy::HOST_POLICY,
@@ -154,15 +157,22 @@ pub fn resolve<T: Tables>(t: &T, e: &SocketEndpoint, to: &Destination, proto: u8
         return fixed(ip_be, METADATA_LISTEN_PORT.to_be());
     } else {
         let Some(f) = published(t, e, to, proto) else { return To::Leave };
-        let is_asleep = f.list_count == 0 && f.vip_be != 0;
+        let waits_at_vip = f.list_count == 0 && f.vip_be != 0;
         // The host's own stack, or the host that has the address, handles these as for an outside client. A UDP socket
         // would then miss the first backend.
-        if is_v6 && ((f.list_count == 0 && proto != PROTO_UDP && !is_asleep) || f.flags & FRONTEND_OFF_OVERLAY != 0) {
+        if is_v6 && ((f.list_count == 0 && proto != PROTO_UDP && !waits_at_vip) || f.flags & FRONTEND_OFF_OVERLAY != 0)
+        {
             return To::Leave;
         }
         // The host's own stack would reject the SYN. At the VIP it waits for the service to start.
-        if is_asleep && e.flags & SOCKET_HOST != 0 && proto == PROTO_TCP {
-            return fixed(f.vip_be, f.vip_port_be);
+        if f.list_count == 0 && e.flags & SOCKET_HOST != 0 && proto == PROTO_TCP {
+            if waits_at_vip {
+                return fixed(f.vip_be, f.vip_port_be);
+            }
+            // Without a VIP, as before map ABI 19, it waits at the relay address, which leads to the shared entry.
+            if f.flags & (FRONTEND_WAKES | FRONTEND_DEDICATED) == FRONTEND_WAKES {
+                return fixed(RELAY_IP_BE, port_be);
+            }
         }
         f
     };
@@ -370,5 +380,22 @@ mod tests {
         let host = SocketEndpoint { flags: SOCKET_HOST, ..CONTAINER };
         assert_eq!(meant(&with_flags(HOST_RESCUES), &host, DEAD), DEAD);
         assert_eq!(meant(&with_flags(0), &CONTAINER, DEAD), DEAD);
+    }
+
+    #[test]
+    fn a_host_process_waits_for_a_sleeping_port_at_its_vip_or_else_at_the_relay_address() {
+        let (port_be, vip_port_be) = (8080_u16.to_be(), 80_u16.to_be());
+        let host = SocketEndpoint { flags: SOCKET_HOST, vip_net_be: VIP, vip_mask_be: u32::MAX, ..CONTAINER };
+        let connect = |flags, vip_be| {
+            let mut model = with_flags(0);
+            let frontend = Frontend { flags, vip_be, vip_port_be, ..Frontend::default() };
+            model.frontends.insert(FrontendKey::published(host.vni, port_be, PROTO_TCP), frontend);
+            model.published.insert((PROTO_TCP, 8080));
+            dial(&model, &host, ip_be([127, 0, 0, 1]), port_be, PROTO_TCP, Choice::Free(0))
+        };
+        assert_eq!(connect(FRONTEND_WAKES, VIP), fixed(VIP, vip_port_be));
+        assert_eq!(connect(FRONTEND_WAKES, 0), fixed(RELAY_IP_BE, port_be));
+        assert_eq!(connect(FRONTEND_WAKES | FRONTEND_DEDICATED, 0), To::Leave);
+        assert_eq!(connect(0, 0), To::Unserved { traffic: 0 });
     }
 }
