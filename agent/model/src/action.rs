@@ -17,7 +17,7 @@ pub use remuda_api::tunnel::family::Family;
 use remuda_ring::Member;
 
 pub use host::{
-    HostConfig, Protection, frontend_address, in_prefix, is_ipv6_only_vip, last_word, masquerade_address,
+    HostConfig, Protection, from_prefix, frontend_address, in_prefix, is_ipv6_only_vip, last_word, masquerade_address,
     routed_address,
 };
 pub use node::{Node, is_placeholder, placeholder_address};

@@ -10,7 +10,7 @@ use remuda_abi::netpolicy::rule_id;
 use remuda_api::policy::ConnectionCount;
 use remuda_api::traffic::BackendCounts;
 
-use crate::action::{in_prefix, last_word};
+use crate::action::from_prefix;
 use crate::told::Told;
 
 /// The ports to which resolver libraries connect a UDP socket to sort addresses. glibc uses the port of the connection.
@@ -71,9 +71,7 @@ impl Directory {
 
     /// The IPv4 form of an address in the overlay.
     fn inside(&self, address: IpAddr) -> Option<Ipv4Addr> {
-        let ip = last_word(address);
-        let is_in_prefix = address.is_ipv4() || self.prefix6.is_some_and(|prefix| in_prefix(prefix, ip) == address);
-        (is_in_prefix && self.pools.iter().any(|pool| pool.contains(ip))).then_some(ip)
+        from_prefix(self.prefix6, address).filter(|ip| self.pools.iter().any(|pool| pool.contains(*ip)))
     }
 }
 

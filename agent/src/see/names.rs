@@ -11,7 +11,7 @@ use remuda_api::assignment::{Assignment, Service, ServicePort};
 
 use super::resolve::container_name;
 use super::underlay::Underlay;
-use crate::action::{in_prefix, last_word, masquerade_address, routed_address};
+use crate::action::{from_prefix, in_prefix, masquerade_address, routed_address};
 
 /// How many near addresses are named.
 const NEAR_MAX: usize = 3;
@@ -173,8 +173,7 @@ impl Names {
 
     /// The address by which the fleet's maps know it: of the fleet's IPv6 prefix the IPv4 address it stands for.
     pub(crate) fn inside(&self, ip: IpAddr) -> Option<Ipv4Addr> {
-        let ip4 = last_word(ip);
-        (ip.is_ipv4() || self.prefix6.is_some_and(|prefix| in_prefix(prefix, ip4) == ip)).then_some(ip4)
+        from_prefix(self.prefix6, ip)
     }
 
     /// The addresses next to one that nobody has, with their names; None if somebody has it, or it is outside of the fleet's

@@ -147,6 +147,12 @@ pub fn last_word(ip: IpAddr) -> Ipv4Addr {
     }
 }
 
+/// Like [`last_word`], but `None` for an IPv6 address outside the fleet's prefix.
+pub fn from_prefix(prefix: Option<Ipv6Addr>, ip: IpAddr) -> Option<Ipv4Addr> {
+    let ip4 = last_word(ip);
+    (ip.is_ipv4() || prefix.is_some_and(|prefix| in_prefix(prefix, ip4) == ip)).then_some(ip4)
+}
+
 /// Whether a VIP is only the last 32 bits of an IPv6 address. These lie in 0.0.0.0/8, which must get no kernel route:
 /// Kubernetes takes any route to 0.0.0.0 for the default route.
 pub fn is_ipv6_only_vip(ip: Ipv4Addr) -> bool {
