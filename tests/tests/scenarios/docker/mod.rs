@@ -34,7 +34,7 @@ mod shared_fleet {
 use remuda_lab::{residue, wait_for};
 use remuda_tests::shared::Shared;
 use remuda_tests::stack::Fleet;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -53,6 +53,11 @@ fn shared(images: &[(&str, u16)]) -> Option<Shared> {
     let fleet = Shared::with_docker(3).unwrap()?;
     images.iter().for_each(|(image, port)| fleet.lab.load_image(image, *port).unwrap());
     Some(fleet)
+}
+
+/// A health check that passes once `/tmp/ready` exists. Each run is a `docker exec`, so it is frequent only until then.
+fn readiness_check() -> Value {
+    json!({"test": "test -e /tmp/ready", "interval": "5s", "start_interval": "500ms", "start_period": "120s"})
 }
 
 /// Ends it and says what it left.

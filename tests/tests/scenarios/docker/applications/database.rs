@@ -7,6 +7,7 @@ use remuda_tests::stack::{Fleet, text};
 use serde_json::{Value, json};
 
 use super::support::{LIMIT, shell};
+use crate::docker::readiness_check;
 
 /// Shell commands for a program that stores rows below `/data`, which its image declares as a `VOLUME`.
 struct Database {
@@ -68,7 +69,7 @@ impl Site<'_> {
              {start} && touch /tmp/ready; sleep 3600 & wait"
         );
         (keys["image"], keys["command"]) = (json!("localhost/db:1"), json!(["sh", "-c", script]));
-        keys["healthcheck"] = json!({"test": "test -e /tmp/ready", "interval": "500ms", "start_period": "120s"});
+        keys["healthcheck"] = readiness_check();
         keys["stop_grace_period"] = json!("60s");
         let file = json!({"services": {service: keys}, "volumes": {"data": {}}});
         Ok(self.fleet.file("db.yml", &file.to_string())?.display().to_string())

@@ -133,7 +133,7 @@ const PAIR: &str = r#"services:
     image: localhost/db:1
     command: [sh, -c, "mkdir -p /www; cat /proc/sys/kernel/hostname >/www/index.html; httpd -h /www; trap 'exit 0' TERM; sleep 9999 & wait"]
     volumes: ["data:/data"]
-    healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 500ms, start_period: 120s}
+    healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 5s, start_interval: 500ms, start_period: 120s}
     deploy: {replicas: 2}
     x-remuda: {drain_timeout_ms: 2000}
   client:

@@ -13,6 +13,7 @@ use remuda_tests::stack::{Fleet, text};
 use serde_json::{Value, json};
 
 use super::database::Database;
+use crate::docker::readiness_check;
 
 /// After this, an operation is stuck.
 pub const LIMIT: Duration = Duration::from_secs(180);
@@ -57,7 +58,7 @@ impl Site {
         };
         let (mut db, mut client) = (service(server, "node.hostname != h1"), service(client, "node.hostname == h1"));
         db["volumes"] = json!(["data:/data", "log:/log"]);
-        db["healthcheck"] = json!({"test": "test -e /tmp/ready", "interval": "500ms", "start_period": "120s"});
+        db["healthcheck"] = readiness_check();
         (db["stop_grace_period"], client["stop_grace_period"]) = (json!("60s"), json!("1s"));
         let file =
             json!({"services": {"db": db, "client": client}, "volumes": {"data": {"x-remuda": settings}, "log": {}}});

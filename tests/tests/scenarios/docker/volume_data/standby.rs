@@ -1,6 +1,6 @@
 //! A failover starts the service on its standby copy, and the old host keeps what was written since.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use remuda_lab::wait_for;
 use remuda_tests::stack::text;
 use serde_json::json;
@@ -15,7 +15,10 @@ fn a_partitioned_host_is_replaced_by_its_standby_and_keeps_its_data() -> Result<
     let (from, to) = site.hosts()?;
     let copy_after = |previous: &str| {
         wait_for("another standby copy is complete", LIMIT, || {
-            Ok(site.volume()?["standby"]["copy"].as_str().filter(|copy| *copy != previous).map(str::to_owned))
+            let volume = site.volume()?;
+            let copy = text(&volume["standby"], "copy");
+            ensure!(!copy.is_empty() && copy != previous, "{volume}");
+            Ok(Some(copy.to_owned()))
         })
     };
     copy_after("")?;
